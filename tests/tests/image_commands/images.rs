@@ -1,8 +1,9 @@
 //! Tests repositories and images: list, show, delete, restore, and the history of tags.
 
+use tests::cluster::run_shoal;
 use tests::content::{image, json_bytes, media_type, unique_bytes};
 
-use crate::image_commands::{json, node, refused, run};
+use crate::image_commands::{errors, json, node, refused, run};
 
 #[test]
 fn images_are_listed_by_size_and_a_deleted_one_can_be_restored() {
@@ -42,6 +43,15 @@ fn the_question_says_that_the_image_goes_if_all_its_tags_are_named() {
     assert!(question.contains("the image keeps v2; team/app:v2: frees "), "{question}");
     run(&node, &["image", "delete", "team/app:v1", "team/app:v2", "--permanent", "--yes"]);
     node.root().get(format!("/v2/team/app/manifests/{}", image.digest)).send().assert_status(404);
+}
+
+#[test]
+fn a_deletion_that_stops_names_what_it_has_deleted() {
+    let node = node();
+    let by_digest = format!("team/app@{}", node.root().push_image("team/app", "v1").digest);
+    let output = run_shoal(&node, &["image", "delete", &by_digest, "team/app:v1", "--yes"]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(errors(&output).contains(&format!("{by_digest} was deleted")), "{}", errors(&output));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use proto::admin::images::{ImageDeletion, ImageDeletionQuery};
 use crate::client::ClientError;
 use crate::commands::registry_args::RegistryArgs;
 use crate::confirm::Confirmation;
-use crate::output::{bytes, format_time, render};
+use crate::output::{bytes, format_time, render, warn};
 use crate::query::with_query;
 
 #[derive(Debug, clap::Args)]
@@ -45,11 +45,19 @@ pub(super) fn delete(delete: DeleteArgs) -> Result<String, ClientError> {
     confirmation.ask(&format!("{}. {question}", texts.join("; ")))?;
     // A push may move a tag before the user confirms. The request names the planned digest, so that the server then
     // deletes nothing.
-    let done: Result<Vec<ImageDeletion>, _> =
-        images.iter().zip(&plans).map(|(image, plan)| send(image, Some(&plan.digest), false)).collect();
-    Ok(render(args.options.output, &done?, |done| {
+    let text = |done: &Vec<ImageDeletion>| -> String {
         images.iter().zip(done).map(|(image, deletion)| done_text(image, deletion)).collect()
-    }))
+    };
+    let mut done = Vec::new();
+    for (image, plan) in images.iter().zip(&plans) {
+        done.push(send(image, Some(&plan.digest), false).inspect_err(|_| {
+            // An earlier deletion can be the reason, which the plans do not show.
+            if !done.is_empty() {
+                warn(&format!("stopped at {image}, after these deletions:\n{}", text(&done).trim_end()));
+            }
+        })?);
+    }
+    Ok(render(args.options.output, &done, text))
 }
 
 /// Whether the `earlier` deletions of this command remove all tags that `plan` would leave. The server plans each
