@@ -80,6 +80,9 @@ async fn adopted_tags_follow_the_new_cache(node: Node<'_>) {
     let (id, old, new) = (node.id("vendor/app"), Release::new("old"), Release::new("new"));
     node.add_cache("vendor", &silent_upstream().await).await;
     node.push(&id, &old, "v1", node.cache_of(&id)).await;
+    let (signature, signature_tag) =
+        (single("by the old key", None), format!("{}.sig", old.index.digest).replace(':', "-"));
+    node.put(&id, &signature, &[&signature_tag], &node.cache_of(&id).into()).await;
     for (options, follows) in
         [(json!({}), false), (json!({"adopt": true, "deny": ["app"]}), false), (json!({"adopt": true}), true)]
     {
@@ -88,10 +91,11 @@ async fn adopted_tags_follow_the_new_cache(node: Node<'_>) {
         (request["prefix"], request["upstream"]) = (json!("vendor"), json!(upstream));
         caches::create(node.control, node.root, input(request)).await.expect("a cache");
         let cache = Source::Cache(Some(format!("{}/app", upstream.trim_start_matches("http://"))));
+        node.put(&id, &single("by the new key", None), &[&signature_tag], &cache.clone().into()).await;
         node.push(&id, &new, "v1", cache).await;
         assert_eq!(node.tags_of(&id, &new.index) == ["v1"], follows, "{options}");
     }
-    assert!(node.is_whole(&id, &old));
+    assert!(node.is_whole(&id, &old) && node.tags_of(&id, &signature) == [signature_tag]);
 }
 
 async fn old_images_that_arrive_late_displace_no_newer_ones(node: Node<'_>) {

@@ -5,6 +5,7 @@
 //! that cache ([`AssignToCache`]) before another one can cover it.
 
 use proto::digest::Digest;
+use proto::image_manifests::is_own_tag;
 use proto::import::AUTHOR_PREFIX;
 use proto::name::Tag;
 
@@ -103,18 +104,17 @@ pub(in crate::state) fn assign_to_cache<V: ViewMut>(
 ) -> StateResult<Response, V> {
     let is_taken =
         |source: &Source, adopts: bool| *source == Source::Cache(None) || (adopts && source.is_cache());
-    // The new registry may lack an image, or its signatures, so this may be the only copy.
-    let adopts_images = *adopts && context.entry_level < format_level::TAG_ADOPTION;
+    // The new registry may lack an image or its signatures, so these stay as they are.
+    let adopts_all = *adopts && context.entry_level < format_level::TAG_ADOPTION;
     for digest in digests {
         for (name, source) in tag_sources(view, id, digest)? {
-            if is_taken(&source, *adopts)
+            if is_taken(&source, adopts_all || (*adopts && is_own_tag(&name, digest)))
                 && let Some(record) = tag::tag(view, id, &name)?
             {
                 write(view, key::tag(id, &name), &TagRecord { source: Some(cache.clone()), ..record });
             }
         }
-        if let Some(image) = image(view, id, digest)?.filter(|image| is_taken(&image.source(), adopts_images))
-        {
+        if let Some(image) = image(view, id, digest)?.filter(|image| is_taken(&image.source(), adopts_all)) {
             let record = ManifestRecord { source: Some(cache.clone()), ..image.manifest };
             write(view, key::manifest(id, digest), &record);
         }

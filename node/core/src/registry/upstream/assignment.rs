@@ -132,7 +132,7 @@ fn read_repository(reader: &StateReader, repository: RepositoryId) -> Result<Una
                 (listed.digest, state::image::tag_sources(reader, &repository, &listed.digest)?);
             let counts = |(tag, source): &&(_, Source)| is_own_tag(tag, &digest) && is_of_other(source);
             tags_of_others += tags.iter().filter(counts).count() as u64;
-            of_others.extend(tags.iter().any(|(_, source)| is_of_other(source)).then_some(digest));
+            of_others.extend(tags.iter().any(|tag| counts(&tag)).then_some(digest));
             let mut sources = tags.into_iter().map(|(_, source)| source).chain([listed.image.source()]);
             unnamed.extend(sources.any(|source| source == Source::Cache(None)).then_some(digest));
         }
