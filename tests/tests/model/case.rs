@@ -148,9 +148,10 @@ impl<'a> Case<'a> {
         let mut outcome = session.call(&self.content, api, operation);
         // The replication and the export lease what they copy, which can fill the cache's quota for a moment.
         let is_crowded_out = |outcome: &Outcome| {
+            let can_repeat = matches!(operation, Operation::Pull(..)) || *outcome == Err(Refusal::Quota);
             self.model.cache.may_evict
                 && operation.source() == Some(Repo::Cache)
-                && matches!(outcome, Err(Refusal::Quota))
+                && can_repeat
                 && !allowed.contains(outcome)
         };
         if is_crowded_out(&outcome) {

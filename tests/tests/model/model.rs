@@ -126,12 +126,14 @@ pub(crate) struct Cache {
     candidates: BTreeMap<Tag, BTreeSet<Image>>,
     /// Whether there has been a quota, under which the cache may drop any image.
     pub(crate) may_evict: bool,
+    /// Whether a full node was killed. The lease of a copy that it was making lasts for minutes.
+    may_be_leased: bool,
 }
 
 impl Cache {
     /// The quota has room for one image, which a client's own may take for good. A tag then stays as in an outage.
     fn may_be_full(&self) -> bool {
-        self.may_evict && self.pinned.is_some()
+        self.may_evict && (self.pinned.is_some() || self.may_be_leased)
     }
 }
 
@@ -172,6 +174,7 @@ impl Model {
             served: BTreeMap::new(),
             candidates: UPSTREAM_TAGS.map(|(tag, image)| (tag, [image].into())).into(),
             may_evict: false,
+            may_be_leased: false,
         };
         let (team, prod, at_edge) = Default::default();
         Self {
@@ -195,8 +198,11 @@ impl Model {
 
     fn answers(&self, call: Call) -> Vec<Answer> {
         match call.operation {
+            // A pull is repeated while a lease fills the quota, but a copy has its effect at once.
             Operation::Pull(Repo::Cache, tag, _) | Operation::Copy(Repo::Cache, tag)
-                if self.cache.is_cut_off || self.cache.may_be_full() =>
+                if self.cache.is_cut_off
+                    || self.cache.may_be_full()
+                    || (self.cache.may_evict && call.operation.target().is_some()) =>
             {
                 self.cache.candidates[&tag].iter().copied().map(Answer::Image).collect()
             }
@@ -403,6 +409,7 @@ impl Model {
             Step::ImportBelowCache(image) => self.cache.pinned = Some(image),
             Step::Recall(repo, tag, _) => self.recalled = Some(self.held(repo)[&tag].image),
             Step::EndRecall => self.recalled = None,
+            Step::Restart(node) => self.cache.may_be_leased |= node != Node::Edge,
             Step::Quota(Repo::Cache, false) => {}
             Step::Quota(repo, is_on) => self.repository_mut(repo).has_quota = is_on,
             Step::Publish(tag, image) => {
@@ -444,8 +451,7 @@ impl Model {
             | Step::FinishCoolDown(_)
             | Step::Bundle
             | Step::BeginMove(_)
-            | Step::FinishMove(_)
-            | Step::Restart(_) => {}
+            | Step::FinishMove(_) => {}
         }
     }
 
