@@ -143,6 +143,8 @@ impl Client {
             return Outcome::Unknown;
         }
         match answer {
+            // This node has no state yet. A real one serves no client then.
+            Ok(Response::NotSupportedYet { .. }) => Outcome::NotTaken,
             Ok(response) => {
                 self.world.record_applied();
                 self.world.count("writes acknowledged", 1);
