@@ -9,7 +9,8 @@ fn its_images_keep_their_sources_and_return_whole_from_the_trash() {
     assert_same_responses(LEVEL_19, &server, "responses");
     let show = |image: &str| server.root().get(format!("/api/v1/images/show?image={image}")).send().json();
     let sources = ["team/base:copied", "cache/base:latest", "mirror/base:latest"];
-    assert_eq!(sources.map(|image| show(image)["source"].clone()), ["push", "cache", "import"]);
+    let expected = ["push", "cache:127.0.0.1:41189/base", "import:mirror"];
+    assert_eq!(sources.map(|image| show(image)["source"].clone()), expected);
 
     run(&server, &["image", "undo", "team/old:v1"]);
     assert_eq!(show("team/old:v1")["has_signature"], true);
