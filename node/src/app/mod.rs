@@ -100,7 +100,7 @@ async fn serve(config: Config, on_built: impl FnOnce(&node::Node, &CancellationT
     let dir = config.data_dir.clone();
     let mut data = tokio::task::spawn_blocking(move || DataDir::open(&dir)).await??;
     let listener = listen(&config)?;
-    let (join_token, is_forming) = forming::prepare(&config, &mut data)?;
+    let (mut join_token, is_forming) = forming::prepare(&config, &mut data)?;
     let key =
         if data.first_start() { NodeKey::open_or_create(data.path()) } else { NodeKey::open(data.path()) }?;
     let AddressBookHandles { address_book, address_writer, keys } = address_book::address_book(key.node());
@@ -112,14 +112,11 @@ async fn serve(config: Config, on_built: impl FnOnce(&node::Node, &CancellationT
     if (is_forming || join_token.is_some()) && !data.was_member()? {
         forming.refuse_clients(&listener)?;
     }
-    let join_token = if is_forming {
-        match stop.run_until_cancelled(forming.find_cluster(&data, join_token)).await {
-            Some(found) => found?,
-            None => return Ok(()),
-        }
-    } else {
-        join_token
-    };
+    if is_forming {
+        let found = stop.run_until_cancelled(forming.find_cluster(&data, join_token)).await;
+        let Some(found) = found else { return Ok(()) };
+        join_token = found?;
+    }
     let own_address = own_address::find(&config, &peers, &data).await?;
     let start = if join_token.is_some() { Start::Join } else { Start::Bootstrap };
     let transport = PeerTransport { peers: peers.clone(), address_book: address_book.clone() };
