@@ -140,6 +140,7 @@ pub(crate) fn send(
         "AccessDeniedException" | "UnrecognizedClientException" => Refusal::Denied,
         "ImageNotFound"
         | "ImageNotFoundException"
+        | "ImageInaccessible"
         | "RepositoryNotFoundException"
         | "LayersNotFoundException" => Refusal::NotFound,
         "UpstreamUnavailable" | "UnableToGetUpstreamImageException" | "UnableToGetUpstreamLayerException" => {
