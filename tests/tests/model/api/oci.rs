@@ -156,7 +156,7 @@ impl Transfer for Oci<'_> {
     fn put_manifest(&self, manifest: &Manifest, tag: Option<&str>) -> Result<(), Refusal> {
         let mut request = self.request("PUT", "manifests", tag.unwrap_or(&manifest.digest));
         if let Some(time_ms) = self.first_pushed_ms {
-            request = request.header("shoal-first-pushed", &time_ms.to_string());
+            request = request.header("shoal-first-pushed", time_ms.to_string());
         }
         self.send(&request.header("content-type", manifest.media_type).body(&*manifest.bytes)).map(drop)
     }
