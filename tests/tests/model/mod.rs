@@ -76,6 +76,23 @@ fn a_later_gate_for_signatures_passes_a_platform_at_an_edge_that_is_cut_off() {
     assert_eq!(result.map_err(|failure| failure.report), Ok(steps.len()));
 }
 
+/// The cache has found the tag, but stores it only when its layers are there.
+#[test]
+fn an_import_does_not_take_over_a_tag_that_a_removed_cache_was_waiting_for() {
+    let pull = |extent| {
+        let operation = Operation::Pull(Repo::Cache, Tag::Dev, extent);
+        Step::Call(Call { operation, user: User::Root, api: Api::Ecr, node: Node::Full(0) })
+    };
+    let steps = [
+        pull(Extent::Head),
+        Step::ImportBelowCache(Image::A),
+        Step::Publish(Tag::Dev, Image::B),
+        pull(Extent::Whole),
+    ];
+    let result = run_case(&mut World::start(Clock::Real, false, CLUSTER_TIMEOUT), &steps);
+    assert_eq!(result.map_err(|failure| failure.report), Ok(steps.len()));
+}
+
 fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
     let (first, minutes) = (number("SHOAL_MODEL_SEED"), number("SHOAL_MODEL_MINUTES"));
     let count = number("SHOAL_MODEL_SEEDS").or(minutes.map(|_| u64::MAX)).or(first.map(|_| 1));

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use cluster::StateReader;
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::Source;
 use cluster_core::state;
 use cluster_core::state::image::manifests_above;
 use macros::boxed;
@@ -34,8 +35,10 @@ const MAX_DEPTH: usize = 3;
 /// Maximum number of manifests that are read for a new layer or image.
 const MAX_PARENTS: usize = 256;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PendingTag {
+    /// The cache or import that has found the tag. No other one may store it.
+    source: Source,
     /// Image to which the tag points upstream. Its manifest is stored.
     pub(super) digest: Digest,
     /// Image to which the stored tag points.
@@ -57,7 +60,8 @@ pub(super) enum Progress {
 }
 
 impl PullThroughCache {
-    /// Returns a pending tag, unless its image was deleted or recalled, or the stored tag has moved since.
+    /// Returns a pending tag, unless its image was deleted or recalled, the stored tag has moved since, or the
+    /// repository has another upstream now.
     pub(super) fn pending_tag(
         &self,
         registry: &Registry,
@@ -65,11 +69,13 @@ impl PullThroughCache {
         tag: &Tag,
     ) -> Result<Option<PendingTag>> {
         let key = (repository.clone(), tag.clone());
-        let Some(pending) = self.0.pending_tags.lock().peek(&key).copied() else { return Ok(None) };
+        let Some(pending) = self.0.pending_tags.lock().peek(&key).cloned() else { return Ok(None) };
         let reader = registry.metadata.read_local()?;
         let stored = state::tag::tag(&reader, repository, tag)?.map(|record| record.digest);
         let has_moved = stored.is_some() && stored != pending.former && stored != pending.replaced;
+        let is_other = |upstream: Upstream| Source::of_upstream(&upstream) != pending.source;
         if has_moved
+            || registry.upstream_of(repository)?.is_some_and(is_other)
             || state::manifest::manifest(&reader, repository, &pending.digest)?.is_none()
             || registry.recall_of_image(repository, &pending.digest)?.is_some()
         {
@@ -101,7 +107,8 @@ impl PullThroughCache {
         if !is_known {
             let progress = if former.is_some() { Progress::Fetching } else { Progress::Waiting };
             let replaced = replaced.filter(|replaced| *replaced != digest);
-            let pending = PendingTag { digest, former, replaced, progress, since: Instant::now() };
+            let source = Source::of_upstream(upstream);
+            let pending = PendingTag { source, digest, former, replaced, progress, since: Instant::now() };
             self.0.pending_tags.lock().put((repository.clone(), tag.clone()), pending);
         }
         if former.is_some() {
@@ -150,7 +157,7 @@ impl PullThroughCache {
         let key = (repository.clone(), tag.clone());
         let flight = (key.clone(), pending.digest);
         let work = move || async move {
-            let fetched = this.fetch_required(&registry, (&key.0, &key.1), &upstream, pending).await;
+            let fetched = this.fetch_required(&registry, (&key.0, &key.1), &upstream, &pending).await;
             // Upstream may have lost parts of an image during its cool-down.
             let is_interrupted = fetched.as_ref().is_err_and(|error| {
                 error.is_outage() || (error.is_missing() && upstream.cool_down.is_some())
@@ -171,9 +178,9 @@ impl PullThroughCache {
         registry: &Registry,
         (repository, tag): (&RepositoryId, &Tag),
         upstream: &Upstream,
-        pending: PendingTag,
+        pending: &PendingTag,
     ) -> UpstreamResult<()> {
-        let required = || required_images(&registry.metadata.read_local()?, repository, &pending);
+        let required = || required_images(&registry.metadata.read_local()?, repository, pending);
         for image in required().map_err(UpstreamError::from)? {
             if registry.stored_manifest(repository, &image).map_err(UpstreamError::from)?.is_none() {
                 self.refresh(registry, repository, upstream, &Reference::Digest(image)).await?;

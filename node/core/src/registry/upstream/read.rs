@@ -96,7 +96,7 @@ impl PullThroughCache {
             self.forget_missing(repository, reference);
         }
         let (age, is_valid) = self.age(repository, reference).unzip();
-        let is_fresh = match (reference, pending) {
+        let is_fresh = match (reference, &pending) {
             // The content of a digest never changes.
             (Reference::Digest(_), _) => found.is_some(),
             _ if options.wants_newest || is_valid != Some(true) => false,
