@@ -21,13 +21,19 @@ struct Content {
 pub struct MockUpstream {
     pub server: MockServer,
     content: Arc<Mutex<Content>>,
+    /// Requests for blobs wait while a test holds this lock.
+    pub blobs: Arc<Mutex<()>>,
 }
 
 impl MockUpstream {
     pub fn start() -> Self {
         let content = Arc::<Mutex<Content>>::default();
-        let shared = content.clone();
+        let blobs = Arc::<Mutex<()>>::default();
+        let (shared, gate) = (content.clone(), blobs.clone());
         let server = MockServer::start(move |request, stream| {
+            if request.target.contains("/blobs/") {
+                drop(gate.lock());
+            }
             let content = shared.lock();
             let name =
                 request.target.split('?').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
@@ -69,7 +75,7 @@ impl MockUpstream {
             drop(content);
             stream.write_all(&response)
         });
-        Self { server, content }
+        Self { server, content, blobs }
     }
 
     pub fn url(&self) -> String {

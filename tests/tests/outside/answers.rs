@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use tests::cluster::run_shoal;
+use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::{media_type, sha256, unique_bytes};
 use tests::http::{Client, basic};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::registry::Image;
+use tests::upstream::MockUpstream;
+use tests::wait::wait_until;
 
 use crate::outside::Fixture;
 
@@ -191,4 +193,22 @@ fn a_push_below_the_prefix_works_whether_the_other_registry_answers_or_not() {
         let removed = run_shoal(ground.node(), &["cache", "remove", prefix]);
         assert!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr));
     }
+}
+
+#[test]
+fn a_tag_whose_layers_arrive_after_the_removal_of_its_cache_follows_upstream_when_that_is_added_again() {
+    let (ground, upstream) = (Fixture::new(1, &[]), MockUpstream::start());
+    let (add, root) = (format!("cache add {} --prefix lan --tag-ttl 0s", upstream.url()), ground.root(0));
+    let assert_follows = || {
+        let image = Image::new("lan/app");
+        upstream.publish("v1", &image);
+        ground.run(&add);
+        assert!(root.get("/v2/lan/app/manifests/v1").send().assert_status(200).body == image.manifest);
+    };
+    let held = upstream.blobs.lock();
+    assert_follows();
+    ground.run("cache remove lan");
+    drop(held);
+    wait_until("the tag", CLUSTER_TIMEOUT, || root.has_manifest("lan/app", "v1"));
+    assert_follows();
 }

@@ -245,7 +245,10 @@ impl Registry {
             Response::SizeMismatch(sizes) => ManifestRefusal::SizeMismatch(sizes),
             Response::ConditionFailed { current } => ManifestRefusal::ConditionFailed(current),
             Response::TagImmutable { tag } => ManifestRefusal::TagImmutable(tag),
-            Response::ImageRefused(ImageRefusal::NoRepository) => ManifestRefusal::NoRepository,
+            // `NotFound`: the import that has fetched the manifest was removed meanwhile.
+            Response::ImageRefused(ImageRefusal::NoRepository | ImageRefusal::NotFound) => {
+                ManifestRefusal::NoRepository
+            }
             Response::ImageRefused(ImageRefusal::AlreadyExists) => ManifestRefusal::AlreadyThere,
             Response::ImageRefused(ImageRefusal::MissingChildren(children)) => {
                 ManifestRefusal::MissingChildren(children)

@@ -22,9 +22,7 @@ use super::eviction::Addition;
 use super::imports::is_immutable;
 use super::imports::{can_do_without, may_ask};
 use super::server::Server;
-use super::{
-    NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author, author_for, unless_recalled,
-};
+use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author_for, unless_recalled};
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
 use crate::registry::push::PutSource;
@@ -203,7 +201,8 @@ impl PullThroughCache {
         }
         // Links the layers that were fetched, even if others failed. Does nothing if the image was deleted.
         let condition = Some(Condition::IfMatchAny);
-        let stored = store_manifest(registry, repository, digest, manifest, content, Vec::new(), condition);
+        let image = Downloaded { digest, manifest, content };
+        let stored = store_manifest(registry, repository, upstream, image, Vec::new(), condition);
         match stored.await.map_err(UpstreamError::from)? {
             Ok(()) | Err(ManifestRefusal::ConditionFailed(_)) => {}
             Err(refusal) => return Err(Arc::new(refusal.into())),
@@ -221,9 +220,9 @@ pub(super) struct ManifestFetch<'a> {
     pub(super) server: Server,
 }
 
-/// A manifest that is not stored yet.
+/// A manifest from upstream.
 pub(super) struct Downloaded {
-    digest: Digest,
+    pub(super) digest: Digest,
     pub(super) manifest: Manifest,
     pub(super) content: Vec<u8>,
 }
@@ -313,8 +312,8 @@ impl<'a> ManifestFetch<'a> {
             // Without room, the state refuses the manifest and names the quota.
             let addition = Addition { parts: &parts, bytes, is_image };
             let has_room = registry.upstreams.make_room(registry, repository, addition).await?.is_none();
-            let (manifest, content) = (manifest.clone(), content.clone());
-            match store_manifest(registry, repository, digest, manifest, content, Vec::new(), None).await? {
+            let image = Downloaded { digest, manifest: manifest.clone(), content: content.clone() };
+            match store_manifest(registry, repository, upstream, image, Vec::new(), None).await? {
                 // Another fetch has taken the room, or has added an image after the search for those to delete.
                 Err(ManifestRefusal::OverQuota(_))
                     if attempt < MAX_ATTEMPTS && (has_room || attempt == 1) => {}
@@ -413,29 +412,24 @@ fn added_by(
     Ok((bytes, state::manifest::manifest(&reader, repository, digest)?.is_none()))
 }
 
-/// Stores a manifest whose layers may follow later.
+/// Stores a manifest whose layers may follow later. Its source is `upstream`, also if that cache or import has been
+/// removed or replaced during the fetch.
 pub(super) async fn store_manifest(
     registry: &Registry,
     repository: &RepositoryId,
-    digest: Digest,
-    mut manifest: Manifest,
-    content: Vec<u8>,
+    upstream: &Upstream,
+    Downloaded { digest, mut manifest, content }: Downloaded,
     tags: Vec<Tag>,
     condition: Option<Condition>,
 ) -> RefusableResult<(), ManifestRefusal> {
     // The state accepts a manifest whose foreign layers are missing.
     manifest.blobs.iter_mut().for_each(|blob| blob.foreign = true);
-    let put = ManifestPut { digest, content, manifest, tags, condition, by: author() };
-    let upstream = registry.upstream_of(repository)?;
-    match upstream.as_ref().and_then(|upstream| Some((upstream, upstream.import.as_ref()?))) {
+    let put = ManifestPut { digest, content, manifest, tags, condition, by: author_for(upstream) };
+    let cache = Source::of_upstream(upstream);
+    let source = match &upstream.import {
         // The next pass adds the times.
-        Some((upstream, import)) => {
-            let source = PutSource::Import { name: &import.name, times: SourceTimes::default() };
-            registry.store_manifest(repository, ManifestPut { by: author_for(upstream), ..put }, source).await
-        }
-        None => {
-            let cache = upstream.as_ref().map_or_else(Source::former_cache, Source::of_upstream);
-            registry.store_manifest(repository, put, PutSource::Upstream(&cache)).await
-        }
-    }
+        Some(import) => PutSource::Import { name: &import.name, times: SourceTimes::default() },
+        None => PutSource::Upstream(&cache),
+    };
+    registry.store_manifest(repository, put, source).await
 }

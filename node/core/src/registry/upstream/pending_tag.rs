@@ -19,7 +19,7 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::upstream::{IndexEntry, Upstream, index_entries};
 
-use super::manifest::{lacks_layers, store_manifest};
+use super::manifest::{Downloaded, lacks_layers, store_manifest};
 use super::{PullThroughCache, UpstreamError, UpstreamResult};
 use crate::registry::Registry;
 use crate::registry::error::Result;
@@ -37,8 +37,8 @@ const MAX_PARENTS: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(super) struct PendingTag {
-    /// The cache or import that has found the tag. No other one may store it.
-    source: Source,
+    /// The cache or import that has found the tag, and becomes its source.
+    upstream: Arc<Upstream>,
     /// Image to which the tag points upstream. Its manifest is stored.
     pub(super) digest: Digest,
     /// Image to which the stored tag points.
@@ -73,7 +73,7 @@ impl PullThroughCache {
         let reader = registry.metadata.read_local()?;
         let stored = state::tag::tag(&reader, repository, tag)?.map(|record| record.digest);
         let has_moved = stored.is_some() && stored != pending.former && stored != pending.replaced;
-        let is_other = |upstream: Upstream| Source::of_upstream(&upstream) != pending.source;
+        let is_other = |now: Upstream| Source::of_upstream(&now) != Source::of_upstream(&pending.upstream);
         if has_moved
             || registry.upstream_of(repository)?.is_some_and(is_other)
             || state::manifest::manifest(&reader, repository, &pending.digest)?.is_none()
@@ -107,8 +107,8 @@ impl PullThroughCache {
         if !is_known {
             let progress = if former.is_some() { Progress::Fetching } else { Progress::Waiting };
             let replaced = replaced.filter(|replaced| *replaced != digest);
-            let source = Source::of_upstream(upstream);
-            let pending = PendingTag { source, digest, former, replaced, progress, since: Instant::now() };
+            let upstream = Arc::new(upstream.clone());
+            let pending = PendingTag { upstream, digest, former, replaced, progress, since: Instant::now() };
             self.0.pending_tags.lock().put((repository.clone(), tag.clone()), pending);
         }
         if former.is_some() {
@@ -201,14 +201,12 @@ impl PullThroughCache {
         let Some(stored) = complete_manifest(registry, repository, &pending)? else { return Ok(()) };
         let condition =
             pending.former.map_or(Condition::IfNoneMatchAny, |former| Condition::IfMatch(vec![former]));
-        let (manifest, tags) = (stored.parse()?, vec![tag.clone()]);
-        let digest = pending.digest;
-        match store_manifest(registry, repository, digest, manifest, stored.content, tags, Some(condition))
-            .await?
-        {
+        let (digest, tags) = (pending.digest, vec![tag.clone()]);
+        let image = Downloaded { digest, manifest: stored.parse()?, content: stored.content };
+        match store_manifest(registry, repository, &pending.upstream, image, tags, Some(condition)).await? {
             // The stored tag has moved. [`Self::pending_tag`] decides whether that ends this one.
             Err(ManifestRefusal::ConditionFailed(_)) => Ok(()),
-            Ok(()) | Err(ManifestRefusal::TagImmutable(_)) => {
+            Ok(()) | Err(ManifestRefusal::TagImmutable(_) | ManifestRefusal::NoRepository) => {
                 self.forget_pending(&(repository.clone(), tag.clone()), digest);
                 Ok(())
             }
