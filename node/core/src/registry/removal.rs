@@ -51,7 +51,9 @@ impl Registry {
     ) -> RefusableResult<Removed, ImageRefusal> {
         let (named, mut batches) = {
             let (reader, parts) = (self.metadata.read_local()?, std::mem::take(&mut command.parts));
-            (named_manifest(&reader, &command)?, batches(&reader, &command.repository, parts)?.into_iter())
+            let named = named_manifest(&reader, &command)?;
+            let batches = batches(&reader, &command.repository, named.as_ref(), parts)?;
+            (named, batches.into_iter())
         };
         command.parts = batches.next().unwrap_or_default();
         let mut removed = match self.propose_removal(&command, by).await? {
@@ -124,25 +126,25 @@ fn named_manifest(reader: &StateReader, command: &RemoveImage) -> Result<Option<
     Ok(digest.map(|digest| state::manifest::manifest(reader, id, &digest)).transpose()?.flatten())
 }
 
-/// Splits parts into the lists for one command each.
+/// Splits parts into the lists for one command each. The first command also has `image`, so its list can be empty.
 fn batches(
     reader: &StateReader,
     repository: &RepositoryId,
+    image: Option<&ManifestRecord>,
     parts: Vec<Planned>,
 ) -> Result<Vec<Vec<Planned>>> {
-    let (mut batches, mut bytes) = (Vec::<Vec<Planned>>::new(), 0);
+    // The removal of an index changes rows for each of its entries.
+    let count_of = |record: Option<&ManifestRecord>| 1 + record.map_or(0, |record| record.children.len());
+    let (mut batches, mut count, mut bytes) = (vec![Vec::new()], count_of(image), 0);
     for part in parts {
-        let size =
-            state::manifest::manifest(reader, repository, &part.digest)?.map_or(0, |record| record.size);
+        let record = state::manifest::manifest(reader, repository, &part.digest)?;
+        let (own_count, size) = (count_of(record.as_ref()), record.map_or(0, |record| record.size));
+        (count, bytes) = (count + own_count, bytes + size);
         match batches.last_mut() {
-            // The first command also has the image.
-            Some(batch) if batch.len() + 1 < MAX_REMOVED_MANIFESTS && bytes + size <= MAX_REMOVED_BYTES => {
-                batch.push(part);
-                bytes += size;
-            }
+            Some(batch) if count <= MAX_REMOVED_MANIFESTS && bytes <= MAX_REMOVED_BYTES => batch.push(part),
             _ => {
                 batches.push(vec![part]);
-                bytes = size;
+                (count, bytes) = (own_count, size);
             }
         }
     }
