@@ -134,6 +134,25 @@ fn a_cache_drops_withdrawn_referrers_and_keeps_those_of_its_clients() {
     assert_eq!(Vec::from_iter(listed.iter().map(|entry| &entry["digest"])), [&own]);
 }
 
+#[test]
+fn a_pushed_platform_gets_the_signatures_of_upstream_once_a_cached_tag_names_it() {
+    let other = other_registry();
+    let ground = cache_of(&other.url());
+    let (root, image) = (ground.root(0), other.root().push_image("app", "single"));
+    let signature = attach(&other.root(), &image);
+    let entries = [descriptor(media_type::IMAGE, &image.manifest)];
+    let index = json!({"schemaVersion": 2, "mediaType": media_type::INDEX, "manifests": entries});
+    other.root().put_manifest("app", "v1", media_type::INDEX, &json_bytes(&index)).assert_status(201);
+    root.push(&Image { repository: "lan/app".to_owned(), ..image.clone() }, "own");
+    root.put_manifest("lan/app", "own", media_type::INDEX, &json_bytes(&index)).assert_status(201);
+    assert_eq!(root.referrers("lan/app", &image.digest), [] as [Value; 0]);
+
+    pull(&root, "lan/app", "v1").expect("the index");
+    wait_for_tag(&root, "lan/app", "v1");
+    let listed = root.referrers("lan/app", &image.digest);
+    assert_eq!(Vec::from_iter(listed.iter().map(|entry| &entry["digest"])), [&signature]);
+}
+
 fn signature_tag(image: &Image) -> String {
     format!("{}.sig", image.digest.replace(':', "-"))
 }

@@ -37,7 +37,7 @@ use blobs::BlobError;
 use cluster::StateReader;
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{NodeKind, NodeState, RegistryDocument};
+use cluster_core::record::{NodeKind, NodeState, RegistryDocument, Source};
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
 use lru::LruCache;
@@ -86,6 +86,8 @@ const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
 const MAX_PENDING_TAGS: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
 /// Maximum number of upstream's tag lists in memory. Each can have 100,000 tags.
 const MAX_TAG_LISTS: NonZeroUsize = NonZeroUsize::new(64).unwrap();
+/// Maximum number of manifests that are read in a search for those that contain a layer or an image.
+const MAX_PARENTS: usize = 256;
 /// Time for which a missing image is not requested again.
 const NOT_FOUND_TTL: Duration = Duration::from_secs(30);
 /// Time for which a tag is not checked again after another node has compared it with upstream for this node.
@@ -393,7 +395,7 @@ impl Registry {
     }
 
     /// Returns the upstream registry that may have more of an image: its platforms, layers and signatures. `None` also for
-    /// an image that only a client has pushed here.
+    /// an image that came another way, unless one of upstream's tags names it.
     pub fn upstream_of_image(&self, repository: &RepositoryId, digest: &Digest) -> Result<Option<Upstream>> {
         let Some(upstream) = self.upstream_of(repository)? else { return Ok(None) };
         let reader = self.metadata.read_local()?;
@@ -403,7 +405,7 @@ impl Registry {
         let is_fetched = state::image::image(&reader, repository, digest)?
             .is_none_or(|image| image.state.is_from_upstream)
             || upstream.import.as_ref().map(imported_ms).transpose()?.flatten().is_some();
-        Ok(is_fetched.then_some(upstream))
+        Ok((is_fetched || is_tagged_by(&reader, repository, *digest, &upstream)?).then_some(upstream))
     }
 
     /// Returns the node that fetches for a repository. `None`: it is this node.
@@ -425,6 +427,22 @@ impl Registry {
         let name = Digest::of(Algorithm::Sha256, repository.to_string().as_bytes());
         Ok(meeting_points(&name, &nodes, 1).first().copied().filter(|node| *node != this))
     }
+}
+
+/// Whether `upstream` has set a tag of a manifest, or of an index that contains it.
+fn is_tagged_by(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: Digest,
+    upstream: &Upstream,
+) -> Result<bool> {
+    let own = Source::of_upstream(upstream);
+    for image in state::image::manifests_above(reader, repository, digest, MAX_PARENTS)? {
+        if state::image::tag_sources(reader, repository, &image)?.iter().any(|(_, source)| *source == own) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the cache that covers a repository, also if it excludes it.

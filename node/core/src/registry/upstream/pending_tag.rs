@@ -20,7 +20,7 @@ use proto::name::{Reference, Tag};
 use proto::upstream::{IndexEntry, Upstream, index_entries};
 
 use super::manifest::{Downloaded, lacks_layers, store_manifest};
-use super::{PullThroughCache, UpstreamError, UpstreamResult};
+use super::{MAX_PARENTS, PullThroughCache, UpstreamError, UpstreamResult};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 use crate::registry::push::ManifestRefusal;
@@ -32,8 +32,6 @@ use crate::telemetry::log::error_chain;
 const MAX_WATCH_TIME: Duration = Duration::from_secs(3600);
 /// Maximum number of nested indexes above an image.
 const MAX_DEPTH: usize = 3;
-/// Maximum number of manifests that are read for a new layer or image.
-const MAX_PARENTS: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(super) struct PendingTag {
