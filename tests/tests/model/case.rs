@@ -20,7 +20,7 @@ use crate::model::cool_down::CoolDown;
 use crate::model::fleet;
 use crate::model::import::{self, Move};
 use crate::model::invariants::{Decision, Invariants};
-use crate::model::model::{Model, Outcome, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
+use crate::model::model::{Held, Model, Outcome, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
 use crate::model::step::{
     Api, Call, Extent, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User,
 };
@@ -30,6 +30,7 @@ use crate::model::{advisory, recall, team_robot};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
 const LONGEST_UPSTREAM_PAUSE: Duration = Duration::from_secs(300);
+const LONGEST_COOL_DOWN: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 pub(crate) struct Case<'a> {
     world: &'a mut World,
@@ -121,6 +122,7 @@ impl<'a> Case<'a> {
             Step::RetagCached(..) | Step::ImportBelowCache(_) => {
                 self.invariants().cache_keeps_the_tag_of_a_client()
             }
+            Step::Import(_) => self.invariants().repository_is_as_modelled(Repo::Prod, Node::Full(0)),
             Step::Bundle => self.invariants().bundle_is_complete(),
             Step::Replicate(repo) => self.invariants().replica_is_complete(repo),
             Step::Export(repo) => self.invariants().export_is_complete(repo),
@@ -259,6 +261,10 @@ impl<'a> Case<'a> {
             Step::Publish(tag, image) => self.publish(tag, image),
             Step::RetagCached(tag, api) => self.retag_cached(tag, api),
             Step::ImportBelowCache(image) => self.import_below_cache(image),
+            Step::Import(tag) => {
+                import::once(self.world, &self.content, (&self.upstream.url, "prod"), tag.name())
+            }
+            Step::HoldCache(is_on) => self.hold_cache(is_on),
             Step::CutUpstream => self.invariants().cache_has_stored_its_tags().map(|()| self.upstream.cut()),
             Step::RemoveCache => self.remove_cache(),
             Step::ReconnectUpstream if self.model.cache.is_removed => self.add_cache(),
@@ -306,6 +312,20 @@ impl<'a> Case<'a> {
         self.remove(&format!("caches?prefix={}", self.content.cache_prefix()))
     }
 
+    fn hold_cache(&self, is_on: bool) -> anyhow::Result<()> {
+        let root = self.world.root();
+        for tag in Tag::ALL.into_iter().filter(|_| is_on) {
+            let image = Oci::new(&root, &self.content, Repo::Cache).pull(
+                &self.content,
+                tag.name(),
+                Extent::Platform,
+            )?;
+            self.invariants().cache_stores(tag, image)?;
+        }
+        let changes = json!({"cool_down_seconds": if is_on { LONGEST_COOL_DOWN.as_secs() } else { 0 }});
+        self.set("caches/update", &json!({"name": self.content.cache_prefix(), "changes": changes}))
+    }
+
     fn set_immutable(&self, repo: Repo, is_on: bool) -> anyhow::Result<()> {
         let mut input =
             json!({"repositoryName": self.content.repository(repo), "imageTagMutability": "MUTABLE"});
@@ -331,7 +351,7 @@ impl<'a> Case<'a> {
         let upstream = Oci::named(&outside, content.upstream_repository());
         upstream.push(content.image(image), Some(PINNED_TAG))?;
         self.remove_cache()?;
-        import::below_cache(self.world, content, PINNED_TAG)?;
+        import::once(self.world, content, (&self.upstream.url, &content.cache_prefix()), PINNED_TAG)?;
         self.add_cache()?;
         let other = if image == Image::A { Image::Multi } else { Image::A };
         Ok(upstream.push(content.image(other), Some(PINNED_TAG))?)
@@ -396,7 +416,8 @@ impl<'a> Case<'a> {
         let (root, outside, content) = (self.world.root(), self.world.root_outside(), &self.content);
         let (cache, upstream) =
             (Oci::new(&root, content, Repo::Cache), Oci::named(&outside, content.upstream_repository()));
-        let other = if self.model.cache.upstream[&from] == Image::A { Image::Multi } else { Image::A };
+        let other =
+            if self.model.image(Repo::Cache, from) == Some(Image::A) { Image::Multi } else { Image::A };
         upstream.push(content.image(other), Some(PINNED_TAG))?;
         let served = cache.pull(content, PINNED_TAG, Extent::Whole)?;
         ensure!(served == self.model.cache.pinned.unwrap_or(other), "{PINNED_TAG} is {served:?}");
@@ -433,8 +454,15 @@ impl<'a> Case<'a> {
 
     fn prefetch(&self, repo: Repo, tag: Tag) -> anyhow::Result<()> {
         let images = self.content.image_name(repo, Reference::Tag(tag));
-        self.set_prefetch_rule(repo, tag, true)?;
         let image = self.model.image(repo, tag).context("no image")?;
+        // An edge that has nothing to fetch may miss a rule that lasts for a moment. So it serves the image instead.
+        if repo != Repo::Cache
+            && !self.model.is_gated(repo, image)
+            && self.invariants().edge_has(repo, Held { image, extent: Extent::Whole }).is_ok()
+        {
+            Oci::new(&self.world.root_at(Node::Edge), &self.content, repo).manifest(tag.name())?;
+        }
+        self.set_prefetch_rule(repo, tag, true)?;
         let stored = self.invariants().edge_has_prefetched(repo, tag, image);
         let stored = stored.and_then(|()| fleet::rollout_completes(self.world, repo, &images));
         self.set_prefetch_rule(repo, tag, false).and(stored)

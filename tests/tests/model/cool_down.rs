@@ -1,4 +1,4 @@
-//! The steps that hold a cached tag. They have their own cache, because the other steps expect tags to follow at once.
+//! The steps that hold a cached tag until its release. They have their own cache, whose upstream counts requests.
 
 use std::time::{Duration, SystemTime};
 

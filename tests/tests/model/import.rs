@@ -74,12 +74,11 @@ impl Move {
     }
 }
 
-/// Imports one tag of the registry outside below the prefix of the cache, which must be removed.
-pub(crate) fn below_cache(world: &World, content: &Content, tag: &str) -> Result<()> {
-    let (root, name) = (world.root(), content.cache_prefix());
+/// Imports one tag of the case's upstream repository from `url` below a prefix, which no cache may have.
+pub(crate) fn once(world: &World, content: &Content, (url, prefix): (&str, &str), tag: &str) -> Result<()> {
+    let (root, name) = (world.root(), format!("once{}", unique_number()));
     let selection = json!({"repositories": [content.upstream_repository()], "tags": [tag]});
-    let settings =
-        json!({"url": world.outside_url(), "credential": EXPORT, "prefix": name, "selection": selection});
+    let settings = json!({"url": url, "prefix": prefix, "selection": selection});
     Admin(&root).set("imports", &json!({"name": name, "settings": settings}))?;
     world.run_job(&job(&name))?;
     Ok(Admin(&root).delete(&format!("imports?name={name}")).map(drop)?)

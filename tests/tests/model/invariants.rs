@@ -69,16 +69,19 @@ impl Invariants<'_> {
 
     /// The cache stores a tag that it has served, though not before the client has the layers.
     pub(crate) fn cache_has_stored_its_tags(&self) -> Result<()> {
-        let root = self.world.root();
-        for (tag, held) in self.model.held(Repo::Cache) {
-            let name = self.content.image_name(Repo::Cache, Reference::Tag(tag));
-            self.world.eventually(&format!("the cache to store {tag:?}"), || {
-                let stored = Admin(&root).get(&format!("images/show?image={name}"))?;
-                ensure!(stored["digest"] == self.content.image(held.image).digest, "it is not {held:?}");
-                Ok(())
-            })?;
-        }
-        Ok(())
+        self.model
+            .held(Repo::Cache)
+            .into_iter()
+            .try_for_each(|(tag, held)| self.cache_stores(tag, held.image))
+    }
+
+    pub(crate) fn cache_stores(&self, tag: Tag, image: Image) -> Result<()> {
+        let (root, name) = (self.world.root(), self.content.image_name(Repo::Cache, Reference::Tag(tag)));
+        self.world.eventually(&format!("the cache to store {tag:?}"), || {
+            let stored = Admin(&root).get(&format!("images/show?image={name}"))?;
+            ensure!(stored["digest"] == self.content.image(image).digest, "it is not {image:?}");
+            Ok(())
+        })
     }
 
     /// In an outage, each tag of the cache that was pulled serves a complete image.
@@ -130,19 +133,20 @@ impl Invariants<'_> {
     }
 
     fn edge_stores(&self, repo: Repo, held: Held) -> Result<()> {
+        self.world
+            .eventually(&format!("the edge to store {held:?} of {repo:?}"), || self.edge_has(repo, held))
+    }
+
+    pub(crate) fn edge_has(&self, repo: Repo, held: Held) -> Result<()> {
         let (root, repository) = (self.world.root_at(Node::Edge), self.content.repository(repo));
         let singles = self.content.image(held.image).single_images().iter().take(platform_count(held.extent));
         // A gate that is set later needs the signature. Of a cache, the cluster itself may lack it.
         let is_signed = repo != Repo::Cache && self.model.is_signed(repo, held.image);
         for single in singles.chain(is_signed.then(|| self.content.signature(held.image))) {
-            self.world.eventually(&format!("the edge to store {held:?} of {repo:?}"), || {
-                let sources = Admin(&root).get(&format!("pulls?image={repository}@{}", single.digest))?;
-                let stored = elements(&sources["blobs"])
-                    .filter(|blob| blob["held_bytes"] == blob["size_bytes"])
-                    .count();
-                ensure!(stored >= single.blobs.len(), "it has {stored} of {} blobs", single.blobs.len());
-                Ok(())
-            })?;
+            let sources = Admin(&root).get(&format!("pulls?image={repository}@{}", single.digest))?;
+            let stored =
+                elements(&sources["blobs"]).filter(|blob| blob["held_bytes"] == blob["size_bytes"]).count();
+            ensure!(stored >= single.blobs.len(), "it has {stored} of {} blobs", single.blobs.len());
         }
         Ok(())
     }

@@ -93,6 +93,26 @@ fn an_import_does_not_take_over_a_tag_that_a_removed_cache_was_waiting_for() {
     assert_eq!(result.map_err(|failure| failure.report), Ok(steps.len()));
 }
 
+#[test]
+fn a_held_tag_keeps_its_image_in_replicas_and_after_an_eviction() {
+    let pull = |tag| {
+        let operation = Operation::Pull(Repo::Cache, tag, Extent::Whole);
+        Step::Call(Call { operation, user: User::Root, api: Api::Oci, node: Node::Full(1) })
+    };
+    let steps = [
+        Step::HoldCache(true),
+        Step::Publish(Tag::Dev, Image::B),
+        Step::Replicate(Repo::Cache),
+        Step::Quota(Repo::Cache, true),
+        pull(Tag::Release),
+        pull(Tag::Dev),
+        Step::HoldCache(false),
+        pull(Tag::Dev),
+    ];
+    let result = run_case(&mut World::start(Clock::Real, false, CLUSTER_TIMEOUT), &steps);
+    assert_eq!(result.map_err(|failure| failure.report), Ok(steps.len()));
+}
+
 fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
     let (first, minutes) = (number("SHOAL_MODEL_SEED"), number("SHOAL_MODEL_MINUTES"));
     let count = number("SHOAL_MODEL_SEEDS").or(minutes.map(|_| u64::MAX)).or(first.map(|_| 1));

@@ -83,6 +83,8 @@ pub(crate) struct Repository {
     age: BTreeMap<Image, i32>,
     pub(crate) signed: BTreeSet<Image>,
     pub(crate) archived: BTreeSet<Image>,
+    /// Imported images that nobody has pushed here. Their source has no time for them.
+    undated: BTreeSet<Image>,
     /// Images that arrived, or became active, more than a day ago.
     old: BTreeSet<Image>,
     /// Tags with a prefetch rule.
@@ -115,6 +117,8 @@ struct Trashed {
 #[derive(Clone, Debug)]
 pub(crate) struct Cache {
     pub(crate) upstream: BTreeMap<Tag, Image>,
+    /// The images at which a cool-down holds the tags.
+    held_at: Option<BTreeMap<Tag, Image>>,
     /// Also while the cache is removed.
     pub(crate) is_cut_off: bool,
     pub(crate) is_removed: bool,
@@ -134,6 +138,22 @@ impl Cache {
     /// The quota has room for one image, which a client's own may take for good. A tag then stays as in an outage.
     fn may_be_full(&self) -> bool {
         self.may_evict && (self.pinned.is_some() || self.may_be_leased)
+    }
+
+    /// Returns the images that the tags name while upstream works.
+    fn tags(&self) -> BTreeMap<Tag, Image> {
+        self.held_at.as_ref().unwrap_or(&self.upstream).clone()
+    }
+
+    fn end_cool_down(&mut self) {
+        self.held_at = None;
+        self.note_candidates();
+    }
+
+    fn note_candidates(&mut self) {
+        for (tag, image) in self.tags() {
+            self.candidates.entry(tag).or_default().insert(image);
+        }
     }
 }
 
@@ -168,6 +188,7 @@ impl Model {
     pub(crate) fn new() -> Self {
         let cache = Cache {
             upstream: UPSTREAM_TAGS.into(),
+            held_at: None,
             is_cut_off: false,
             is_removed: false,
             pinned: None,
@@ -405,8 +426,22 @@ impl Model {
             Step::Immutable(repo, is_on) => self.repository_mut(repo).is_release_immutable = is_on,
             Step::KeepAtEdge(repo, tag, true) => drop(self.repository_mut(repo).prefetched.insert(tag)),
             Step::KeepAtEdge(repo, tag, false) => drop(self.repository_mut(repo).prefetched.remove(&tag)),
-            Step::RemoveCache => (self.cache.is_cut_off, self.cache.is_removed) = (true, true),
-            Step::ImportBelowCache(image) => self.cache.pinned = Some(image),
+            Step::RemoveCache => {
+                (self.cache.is_cut_off, self.cache.is_removed) = (true, true);
+                self.cache.end_cool_down();
+            }
+            Step::ImportBelowCache(image) => {
+                self.cache.pinned = Some(image);
+                self.cache.end_cool_down();
+            }
+            Step::Import(tag) => self.prod.import(tag, self.cache.upstream[&tag]),
+            Step::HoldCache(true) => {
+                for (tag, image) in self.cache.tags() {
+                    self.record_pull(Repo::Cache, tag, Held { image, extent: Extent::Platform }, false);
+                }
+                self.cache.held_at = Some(self.cache.tags());
+            }
+            Step::HoldCache(false) => self.cache.end_cool_down(),
             Step::Recall(repo, tag, _) => self.recalled = Some(self.held(repo)[&tag].image),
             Step::EndRecall => self.recalled = None,
             Step::Restart(node) => self.cache.may_be_leased |= node != Node::Edge,
@@ -414,11 +449,11 @@ impl Model {
             Step::Quota(repo, is_on) => self.repository_mut(repo).has_quota = is_on,
             Step::Publish(tag, image) => {
                 self.cache.upstream.insert(tag, image);
-                self.cache.candidates.entry(tag).or_default().insert(image);
+                self.cache.note_candidates();
             }
             Step::CutUpstream => self.cache.is_cut_off = true,
             Step::RetagCached(tag, _) => {
-                let image = self.cache.upstream[&tag];
+                let image = self.cache.tags()[&tag];
                 self.cache.pinned = Some(image);
                 self.record_pull(Repo::Cache, tag, Held { image, extent: Extent::Whole }, false);
             }
@@ -516,7 +551,7 @@ impl Model {
     }
 
     fn tags(&self, repo: Repo) -> BTreeMap<Tag, Image> {
-        if repo == Repo::Cache { self.cache.upstream.clone() } else { self.repository(repo).active_tags() }
+        if repo == Repo::Cache { self.cache.tags() } else { self.repository(repo).active_tags() }
     }
 
     pub(crate) fn repository(&self, repo: Repo) -> &Repository {

@@ -219,6 +219,10 @@ pub(crate) enum Step {
     RetagCached(Tag, Api),
     /// Removes the cache, imports the image into its repository, and adds it again. Upstream then moves that tag.
     ImportBelowCache(Image),
+    /// Imports a tag of the upstream registry into [`Repo::Prod`].
+    Import(Tag),
+    /// Pulls the cache's tags, and turns on a cool-down that outlasts the case. Or ends it.
+    HoldCache(bool),
     CutUpstream,
     RemoveCache,
     /// Ends the outage, or adds the cache again.
@@ -416,6 +420,8 @@ fn step(theme: Theme) -> impl Strategy<Value = Step> {
         theme.weight([1, 3, 1]) => Just(Step::RemoveCache),
         theme.weight([1, 5, 1]) => Just(Step::ReconnectUpstream),
         theme.weight([1, 4, 1]) => image().prop_map(Step::ImportBelowCache),
+        theme.weight([6, 2, 2]) => tag().prop_map(Step::Import),
+        theme.weight([1, 8, 1]) => mostly().prop_map(Step::HoldCache),
         theme.weight([3, 1, 1]) => Just(Step::Bundle),
         theme.weight([5, 4, 1]) => (stored_repo(theme), tag()).prop_map(|(repo, tag)| Step::Prefetch(repo, tag)),
         theme.weight([4, 6, 1]) => select(&[Repo::Team, Repo::Cache]).prop_map(Step::Replicate),

@@ -42,6 +42,17 @@ impl Model {
             Step::ImportBelowCache(_) => {
                 !self.cache.is_cut_off && !self.cache.may_evict && self.cache.pinned.is_none()
             }
+            Step::Import(tag) => {
+                let image = self.cache.upstream[&tag];
+                !self.cache.is_cut_off
+                    && !self.prod.has_quota
+                    && !self.prod.images.contains(&image)
+                    && !self.prod.trash.contains_key(&image)
+            }
+            Step::HoldCache(true) => {
+                self.cache.held_at.is_none() && !self.cache.is_cut_off && !self.cache.may_evict
+            }
+            Step::HoldCache(false) => self.cache.held_at.is_some(),
             Step::Bundle => !self.team.has_gate && !self.held(Repo::Team).is_empty(),
             Step::ReconnectUpstream => self.cache.is_cut_off,
             Step::Prefetch(Repo::Cache, _) | Step::RetagCached(..) => {

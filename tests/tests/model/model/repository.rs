@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Obstacles, Protection, Refusal, Repository, Trashed};
+use super::{Obstacles, Protection, Refusal, Repository, SIGNED_UPSTREAM, Trashed};
 use crate::model::step::{Api, Call, Image, Operation, Reference, Rule, Tag};
 
 impl Repository {
@@ -42,6 +42,11 @@ impl Repository {
 
     pub(super) fn apply(&mut self, call: Call, recalled: Option<Image>) {
         match call.operation {
+            // ECR's API answers that the image exists, and changes nothing.
+            Operation::Push(_, tag, image)
+                if call.api == Api::Ecr && self.active_tags().get(&tag) == Some(&image) => {}
+            Operation::Retag(_, from, to)
+                if call.api == Api::Ecr && self.tags.get(&to) == Some(&self.tags[&from]) => {}
             Operation::Push(_, tag, image) => {
                 let is_new = !self.images.contains(&image) && !self.trash.contains_key(&image);
                 self.put(tag, image);
@@ -114,6 +119,19 @@ impl Repository {
         self.activate(image);
         self.tags.insert(tag, image);
         self.once_sent.insert(image);
+        self.undated.remove(&image);
+    }
+
+    /// Imports a new image with its signature. A tag that is set here stays.
+    pub(super) fn import(&mut self, tag: Tag, image: Image) {
+        self.arrive(image);
+        self.tags.entry(tag).or_insert(image);
+        self.once_sent.insert(image);
+        self.undated.insert(image);
+        if SIGNED_UPSTREAM.contains(&image) {
+            self.signed.insert(image);
+            self.once_signed.insert(image);
+        }
     }
 
     /// An image that is in the trash comes back with its signature and its age, also if it is pushed again.
@@ -154,7 +172,11 @@ impl Repository {
 
     /// Returns the images that [`Operation::Expire`] deletes. Attachments never change that, with or without their image.
     pub(super) fn expiring(&self, rule: Rule, recalled: Option<Image>) -> Vec<Image> {
-        let is_counted = |image: &Image| !self.tags_of(*image).is_empty() && !self.archived.contains(image);
+        let is_counted = |image: &Image| {
+            !self.tags_of(*image).is_empty()
+                && !self.archived.contains(image)
+                && !self.undated.contains(image)
+        };
         let counted = Vec::from_iter(self.images.iter().copied().filter(is_counted));
         let is_good = |image: &&Image| Some(**image) != recalled;
         let is_due = |at: usize, image: &Image| match rule {
