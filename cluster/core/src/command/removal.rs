@@ -8,12 +8,17 @@ use wire::remove_image::Removal as Kind;
 
 use crate::codec::{WireError, WireField, message, oneof, wire_field};
 use crate::key::RepositoryId;
-use crate::record::{Cause, Record as _, Source};
+use crate::record::{Cause, ManifestRecord, Record as _, Source};
 
 /// Maximum number of manifests in one command. Further commands take the rest of a larger image.
 pub const MAX_REMOVED_MANIFESTS: usize = 1000;
 /// Maximum size of the parts in one command, in bytes, because the trash copies them.
 pub const MAX_REMOVED_BYTES: u64 = 4 << 20;
+
+/// Returns what a manifest counts towards [`MAX_REMOVED_MANIFESTS`]. Removing an index changes rows for each of its entries.
+pub fn removal_cost(manifest: &ManifestRecord) -> usize {
+    1 + manifest.children.len()
+}
 
 /// Removes an image or some tags, unless there is a reason to keep them.
 #[derive(Clone, Debug, PartialEq, Eq)]

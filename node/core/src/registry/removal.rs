@@ -5,7 +5,7 @@ mod level_18;
 use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::command::removal::{
-    KeepSettings, MAX_REMOVED_BYTES, MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage,
+    KeepSettings, MAX_REMOVED_BYTES, MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage, removal_cost,
 };
 use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
@@ -133,8 +133,7 @@ fn batches(
     image: Option<&ManifestRecord>,
     parts: Vec<Planned>,
 ) -> Result<Vec<Vec<Planned>>> {
-    // The removal of an index changes rows for each of its entries.
-    let count_of = |record: Option<&ManifestRecord>| 1 + record.map_or(0, |record| record.children.len());
+    let count_of = |record: Option<&ManifestRecord>| record.map_or(1, removal_cost);
     let (mut batches, mut count, mut bytes) = (vec![Vec::new()], count_of(image), 0);
     for part in parts {
         let record = state::manifest::manifest(reader, repository, &part.digest)?;
