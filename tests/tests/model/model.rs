@@ -435,12 +435,7 @@ impl Model {
                 self.cache.end_cool_down();
             }
             Step::Import(tag) => self.prod.import(tag, self.cache.upstream[&tag]),
-            Step::HoldCache(true) => {
-                for (tag, image) in self.cache.tags() {
-                    self.record_pull(Repo::Cache, tag, Held { image, extent: Extent::Platform }, false);
-                }
-                self.cache.held_at = Some(self.cache.tags());
-            }
+            Step::HoldCache(true) => self.hold_cache(),
             Step::HoldCache(false) => self.cache.end_cool_down(),
             Step::Recall(repo, tag, _) => self.recalled = Some(self.held(repo)[&tag].image),
             Step::EndRecall => self.recalled = None,
@@ -488,6 +483,13 @@ impl Model {
             | Step::BeginMove(_)
             | Step::FinishMove(_) => {}
         }
+    }
+
+    fn hold_cache(&mut self) {
+        for (tag, image) in self.cache.tags() {
+            self.record_pull(Repo::Cache, tag, Held { image, extent: Extent::Platform }, false);
+        }
+        self.cache.held_at = Some(self.cache.tags());
     }
 
     fn record_pull(&mut self, repo: Repo, tag: Tag, mut held: Held, is_at_edge: bool) {
