@@ -11,6 +11,7 @@ mod level_16;
 mod level_17;
 mod level_18;
 mod level_19;
+mod level_20;
 mod level_9;
 
 use std::fs;
@@ -40,6 +41,7 @@ const LEVEL_16: &str = "level-16";
 const LEVEL_17: &str = "level-17";
 const LEVEL_18: &str = "level-18";
 const LEVEL_19: &str = "level-19";
+const LEVEL_20: &str = "level-20";
 
 fn read(fixture: &str, file: &str) -> Vec<u8> {
     fs::read(workspace().join("tests/fixtures").join(fixture).join(file)).expect("a file of the fixture")
