@@ -90,6 +90,21 @@ impl TagWatch {
         Self { repository, reference, used_ms, hold: None, missing_since_ms: None, attached_to: None }
     }
 
+    /// Reads a stored document. `None`: only a newer release can.
+    pub fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
+    }
+
+    pub fn text(&self) -> String {
+        serde_json::json!(self).to_string()
+    }
+
+    /// Notes whether upstream has the reference now.
+    pub fn set_presence(&mut self, is_present: bool, now_ms: u64) {
+        self.missing_since_ms =
+            (!is_present).then(|| self.missing_since_ms.map_or(now_ms, |ms| ms.min(now_ms)));
+    }
+
     pub fn hold_of(&self, cool_down: CoolDown) -> Option<&Hold> {
         self.hold.as_ref().filter(|hold| hold.start_ms == cool_down.start_ms)
     }
@@ -103,6 +118,12 @@ pub struct Hold {
     pub start_ms: u64,
     /// Image that clients get.
     pub served: Option<Digest>,
+    /// Time from the first to the last sighting of the served image, if upstream had replaced it before its release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lasted_ms: Option<u64>,
+    /// Since when images have waited without a release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_since_ms: Option<u64>,
     /// Set while the tag follows upstream because it is new: when it was first served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_since_ms: Option<u64>,

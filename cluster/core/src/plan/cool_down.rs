@@ -1,7 +1,7 @@
 //! Decides which image a cached tag names while its cache has a cool-down.
 //!
-//! The tag takes the newest image that is old enough. It skips those that upstream replaced within a day, because a
-//! withdrawn image often stays available by its digest.
+//! The tag takes the newest image that is old enough and not withdrawn. An image that upstream replaced early counts as
+//! withdrawn, because such an image often stays available by its digest.
 
 use proto::cool_down::{CoolDown, Hold, NewImages, Sighting};
 use proto::digest::Digest;
@@ -43,7 +43,7 @@ pub fn decide(
     }
     match upstream.filter(|digest| Some(*digest) != hold.served) {
         Some(digest) => observe(&mut hold.waiting, digest, now_ms),
-        None => hold.waiting.clear(),
+        None => (hold.waiting, hold.lasted_ms) = (Vec::new(), None),
     }
     hold.waiting.retain(|sighting| is_usable(&sighting.digest));
     let current = hold.waiting.iter().position(|sighting| !sighting.is_replaced);
@@ -51,13 +51,15 @@ pub fn decide(
     if hold.served.is_none() && current.is_some() && may_be_new {
         hold.new_since_ms = Some(now_ms);
     }
-    let taken =
-        if hold.new_since_ms.is_some() { current } else { released(&hold.waiting, cool_down, now_ms) };
-    if let Some(position) = taken {
-        hold.served = hold.waiting.drain(..=position).next_back().map(|sighting| sighting.digest);
+    let taken = if hold.new_since_ms.is_some() { current } else { released(&hold, cool_down, now_ms) };
+    if let Some(taken) = taken.and_then(|position| hold.waiting.drain(..=position).next_back()) {
+        (hold.served, hold.held_since_ms) = (Some(taken.digest), Some(now_ms));
+        hold.lasted_ms = taken.is_replaced.then(|| lasted_ms(&taken));
     }
+    hold.held_since_ms =
+        hold.waiting.first().map(|first| hold.held_since_ms.unwrap_or(first.first_ms).min(now_ms));
     hold.was_deleted &= hold.served.is_none() || hold.served != upstream;
-    thin_out(&mut hold.waiting);
+    thin_out(&mut hold);
     before
         .filter(|before| says_the_same(before, &hold) && !is_due(before, cool_down, now_ms))
         .cloned()
@@ -77,7 +79,7 @@ pub fn is_new(hold: &Hold, cool_down: CoolDown, now_ms: u64) -> bool {
 
 /// Returns the image that the tag takes next if upstream changes nothing, and the time of that.
 pub fn next_release(hold: &Hold, cool_down: CoolDown) -> Option<(Sighting, u64)> {
-    let next = hold.waiting.iter().find(|sighting| !is_short_lived(sighting))?;
+    let next = hold.waiting.iter().find(|sighting| !is_replaced_early(sighting, hold))?;
     Some((*next, next.first_ms.saturating_add(cool_down.length_ms)))
 }
 
@@ -86,6 +88,13 @@ pub fn is_due(hold: &Hold, cool_down: CoolDown, now_ms: u64) -> bool {
     let is_watched = !hold.waiting.is_empty() || hold.new_since_ms.is_some();
     (is_watched && now_ms.abs_diff(hold.checked_ms) >= CHECK_INTERVAL_MS)
         || next_release(hold, cool_down).is_some_and(|(_, release_ms)| release_ms <= now_ms)
+}
+
+/// Whether images have waited for three cool-downs and at least a day, and none was released. That happens if upstream
+/// deletes each image when it builds the next one, as Quay does.
+pub fn is_stuck(hold: &Hold, cool_down: CoolDown) -> bool {
+    let limit_ms = DAY_MS.max(3 * cool_down.length_ms);
+    hold.held_since_ms.is_some_and(|since_ms| hold.checked_ms.saturating_sub(since_ms) >= limit_ms)
 }
 
 /// Notes that upstream's tag names `digest`.
@@ -102,17 +111,26 @@ fn observe(waiting: &mut Vec<Sighting>, digest: Digest, now_ms: u64) {
 }
 
 /// Counts only the time that checks have confirmed, so an outage makes no image look long-lived.
-fn is_short_lived(sighting: &Sighting) -> bool {
-    sighting.is_replaced && sighting.last_ms.saturating_sub(sighting.first_ms) < DAY_MS
+fn lasted_ms(sighting: &Sighting) -> u64 {
+    sighting.last_ms.saturating_sub(sighting.first_ms)
+}
+
+/// Early is within a day, and within half the time that the served image lasted. So a nightly tag keeps its pace.
+fn is_replaced_early(sighting: &Sighting, hold: &Hold) -> bool {
+    sighting.is_replaced
+        && lasted_ms(sighting) < hold.lasted_ms.map_or(DAY_MS, |usual_ms| DAY_MS.min(usual_ms / 2))
 }
 
 /// Returns the position of the image that the tag takes now.
-fn released(waiting: &[Sighting], cool_down: CoolDown, now_ms: u64) -> Option<usize> {
+fn released(hold: &Hold, cool_down: CoolDown, now_ms: u64) -> Option<usize> {
+    let waiting = &hold.waiting;
     let is_old = |sighting: &Sighting| now_ms.saturating_sub(sighting.first_ms) >= cool_down.length_ms;
-    waiting.iter().rposition(|sighting| is_old(sighting) && !is_short_lived(sighting)).or_else(|| {
-        let start = busy_since(waiting, cool_down)?;
-        waiting.iter().rposition(is_old).filter(|position| *position > start)
-    })
+    waiting.iter().rposition(|sighting| is_old(sighting) && !is_replaced_early(sighting, hold)).or_else(
+        || {
+            let start = busy_since(waiting, cool_down)?;
+            waiting.iter().rposition(is_old).filter(|position| *position > start)
+        },
+    )
 }
 
 /// If the tag has kept moving for twice the cool-down: the position at which that began. One bad image before a long
@@ -127,13 +145,14 @@ fn busy_since(waiting: &[Sighting], cool_down: CoolDown) -> Option<usize> {
 }
 
 /// Drops an image where they lie closest together. Without the oldest ones, a busy tag would never move.
-fn thin_out(waiting: &mut Vec<Sighting>) {
-    let loss =
-        |three: &[Sighting]| (!is_short_lived(&three[1]), three[2].first_ms.abs_diff(three[0].first_ms));
-    if waiting.len() > MAX_WAITING
-        && let Some((before, _)) = waiting.windows(3).enumerate().min_by_key(|(_, three)| loss(three))
+fn thin_out(hold: &mut Hold) {
+    let loss = |three: &[Sighting]| {
+        (!is_replaced_early(&three[1], hold), three[2].first_ms.abs_diff(three[0].first_ms))
+    };
+    if hold.waiting.len() > MAX_WAITING
+        && let Some((before, _)) = hold.waiting.windows(3).enumerate().min_by_key(|(_, three)| loss(three))
     {
-        waiting.remove(before + 1);
+        hold.waiting.remove(before + 1);
     }
 }
 

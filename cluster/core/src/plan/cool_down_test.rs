@@ -108,6 +108,31 @@ fn a_busy_tag_advances_after_twice_the_cool_down() {
 }
 
 #[test]
+fn later_builds_of_a_nightly_tag_lag_by_one_cool_down_and_a_short_one_is_skipped() {
+    let mut tag = Timeline::held();
+    for day in 1..=20 {
+        let (start, image) = (24 * day, 100 + day);
+        let short = if day == 12 { 3 } else { 0 };
+        tag.upstream(start..start + short, BAD).upstream(start + short..start + 24, image);
+    }
+    let expected = (4..=17).map(|day| (24 * day + 72 + if day == 12 { 3 } else { 0 }, 100 + day));
+    assert_eq!(tag.moves, Vec::from_iter(expected));
+}
+
+#[test]
+fn a_tag_whose_images_are_deleted_before_their_release_is_stuck() {
+    let (mut tag, mut stuck_days) = (Timeline::held(), Vec::new());
+    for day in 1..=11 {
+        tag.unusable.push(99 + day);
+        let hold = tag.upstream(24 * day..24 * day + 24, 100 + day).hold.clone().expect("a hold");
+        stuck_days.extend(is_stuck(&hold, tag.cool_down).then_some(day));
+    }
+    assert_eq!((stuck_days, &tag.moves), (vec![10, 11], &vec![]));
+    let hold = tag.upstream(24 * 12..24 * 15, 111).hold.clone().expect("a hold");
+    assert!(!is_stuck(&hold, tag.cool_down));
+}
+
+#[test]
 fn a_new_tag_follows_upstream_for_one_cool_down() {
     let mut tag = Timeline::new(72, NewImages::Serve, None);
     assert_eq!(
