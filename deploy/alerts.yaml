@@ -82,7 +82,7 @@ groups:
           description: "It hears no majority of the voters. `shoal status` tells which of them do not answer."
 
       - alert: ShoalProblem
-        expr: max by (kind) (shoal_problems{kind=~"different-metadata|network-blocked|too-many-open-files|no-spare-voter|certificate-incomplete|failed-job|paused-by-restore|bucket-read-only|incomplete-export|incomplete-import|incomplete-replication|cache-deletions-stopped|cache-full|robot-expires|gate-without-data|gate-passes-unrated|gate-passes-unsigned-json|failed-source|old-advisories|different-releases"}) > 0
+        expr: max by (kind) (shoal_problems{kind=~"different-metadata|network-blocked|too-many-open-files|no-spare-voter|certificate-incomplete|failed-job|paused-by-restore|bucket-read-only|incomplete-export|incomplete-import|incomplete-replication|cache-deletions-stopped|cache-full|cool-down-stuck|robot-expires|gate-without-data|gate-passes-unrated|gate-passes-unsigned-json|failed-source|old-advisories|different-releases"}) > 0
         for: 30m
         labels: { severity: warning }
         annotations:

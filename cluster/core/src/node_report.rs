@@ -10,6 +10,7 @@ use proto::reachability::Reachability;
 
 /// Maximum number of fetches in a report.
 pub const MAX_FETCHES: usize = 20;
+pub const MAX_STUCK_TAGS: usize = 5;
 /// Maximum number of nodes in each list of a [`NetworkReport`] that another node sends.
 pub const MAX_PROBED_NODES: usize = 1024;
 /// Time over which the growth of a disk's content is measured: a day.
@@ -43,6 +44,9 @@ pub struct NodeReport {
     pub bucket_failure: Option<String>,
     /// The cache in which a fetch has lately found no room, and why its images stay.
     pub crowded_cache: Option<String>,
+    /// Registries and names of at most [`MAX_STUCK_TAGS`] tags that are [stuck](crate::plan::cool_down::is_stuck). Only
+    /// the leader looks for them.
+    pub stuck_tags: Vec<(String, String)>,
 }
 
 /// Results of the probes that a node sends to full nodes.

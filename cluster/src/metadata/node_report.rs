@@ -1,7 +1,8 @@
 //! Report of this node about itself, which other nodes get with its status.
 
 use cluster_core::node_report::{
-    CertificateReport, DiskReport, MAX_FETCHES, MAX_PROBED_NODES, NetworkReport, NodeReport, RunningFetch,
+    CertificateReport, DiskReport, MAX_FETCHES, MAX_PROBED_NODES, MAX_STUCK_TAGS, NetworkReport, NodeReport,
+    RunningFetch,
 };
 use proto::deltas::{DeltaBytes, DeltaSavings};
 use proto::digest::Digest;
@@ -37,6 +38,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         cannot_store,
         bucket_failure,
         crowded_cache,
+        stuck_tags,
     } = report;
     let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
@@ -67,6 +69,10 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         cannot_store,
         bucket_failure,
         crowded_cache,
+        stuck_tags: stuck_tags
+            .into_iter()
+            .map(|(registry, image)| wire::StuckTag { registry, image })
+            .collect(),
     }
 }
 
@@ -87,6 +93,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         cannot_store,
         bucket_failure,
         crowded_cache,
+        stuck_tags,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
@@ -123,6 +130,11 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         cannot_store,
         bucket_failure,
         crowded_cache,
+        stuck_tags: stuck_tags
+            .into_iter()
+            .take(MAX_STUCK_TAGS)
+            .map(|tag| (tag.registry, tag.image))
+            .collect(),
     }
 }
 
@@ -163,6 +175,7 @@ mod tests {
             cannot_store: true,
             bucket_failure: Some("denied".to_owned()),
             crowded_cache: Some("hub/app".to_owned()),
+            stuck_tags: vec![("000000000001/home".to_owned(), "hub/app:v1".to_owned())],
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
             deltas: DeltaSavings {

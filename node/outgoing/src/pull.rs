@@ -61,6 +61,15 @@ impl RegistryClient {
         }
     }
 
+    /// Succeeds if the registry says that this client may download a blob from the repository.
+    #[boxed]
+    pub async fn offers_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<(), RemoteError> {
+        let url = self.url(&format!("{name}/blobs/{digest}"))?;
+        check_status(self.request(Method::HEAD, &url, HeaderMap::new(), name, RegistryAction::Pull).await?)
+            .await
+            .map(drop)
+    }
+
     /// Starts to download a blob at `offset`. Returns the response and the size of the whole blob, if the registry
     /// sends it. The caller must check the bytes.
     #[boxed]

@@ -28,8 +28,8 @@ use node_core::registry::gate::Gates;
 use node_core::registry::outbox::Outbox;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::registry::recall::Recalls;
-use node_core::registry::upstream::PullThroughCache;
 use node_core::registry::upstream::watch::WatchMetrics;
+use node_core::registry::upstream::{MAX_LISTED_PENDING_TAGS, PullThroughCache};
 use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::log::now_ms;
 use node_core::telemetry::metrics::ObservableMetric;
@@ -110,7 +110,7 @@ pub(super) fn metrics_reader(
             recall_metrics(&metadata, &recalls).unwrap_or_default(),
             watch_metrics(upstreams.watch_metrics()),
             prefetch_metrics(&jobs.pins),
-            upstream_metrics(&upstreams),
+            upstream_metrics(&metadata, &upstreams),
             heap_metrics(),
             open_file_metrics(),
             vec![counter(
@@ -188,7 +188,7 @@ fn recall_metrics(metadata: &Metadata, recalls: &Recalls) -> Option<Vec<Observab
 }
 
 fn watch_metrics(
-    WatchMetrics { waiting, released, refused, deleted }: &WatchMetrics,
+    WatchMetrics { waiting, released, refused, deleted, .. }: &WatchMetrics,
 ) -> Vec<ObservableMetric> {
     let [waiting, released, refused, deleted] =
         [waiting, released, refused, deleted].map(|value| value.load(Ordering::Relaxed));
@@ -220,12 +220,16 @@ fn prefetch_metrics(pins: &PinnedBlobsCache) -> Vec<ObservableMetric> {
     ]
 }
 
-fn upstream_metrics(cache: &PullThroughCache) -> Vec<ObservableMetric> {
+fn upstream_metrics(metadata: &Metadata, cache: &PullThroughCache) -> Vec<ObservableMetric> {
+    let pending = metadata
+        .read_local()
+        .ok()
+        .and_then(|reader| state::pending_tag::all(&reader, MAX_LISTED_PENDING_TAGS).ok());
     vec![
         gauge(
             "upstream_pending_tags",
             "Tags of caches whose images have not arrived yet",
-            cache.pending_tag_count(),
+            pending.map_or(0, |pending| pending.len() as u64),
         ),
         counter(
             "upstream_evicted_images",

@@ -42,7 +42,6 @@ use control::bucket::uploader::Uploader;
 use control::bucket::watch::BucketWatch;
 use control::caches::cool_down::CoolDownChecks;
 use control::caches::deletions::UpstreamDeletions;
-use control::caches::pending_tags::PendingTags;
 use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
 use control::certificates::NodeCertificate;
@@ -276,7 +275,6 @@ impl Node {
         runner.start(UpstreamPrefetch::new(registry.clone()));
         runner.start(CoolDownChecks::new(registry.clone()));
         runner.start(UpstreamDeletions::new(registry.clone()));
-        runner.start(PendingTags::new(registry.clone()));
         runner.start(UpstreamImageEviction::new(registry.clone()));
         runner.start(BandwidthLimiter::new(bandwidth, holders, config.data_dir.clone()));
         runner.start(PasswordCleanup::new(metadata.clone(), node));

@@ -204,8 +204,12 @@ async fn replicate_and_evict(node: Node<'_>, source: &RepositoryId, replica: &Re
             last_use_ms: 0,
         };
         // The replication ends its lease a moment after the copy.
-        while node.registry.upstreams.evict(node.registry, &image, |_| Ok(true)).await.expect("an answer")
-            != Ok(true)
+        while !node
+            .registry
+            .upstreams
+            .evict(node.registry, &image, &mut |_| Ok(true))
+            .await
+            .expect("an answer")
         {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

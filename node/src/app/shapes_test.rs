@@ -10,7 +10,7 @@ use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
-use cluster_core::state::image::{Extent, KeepReason, UpstreamImage, whole};
+use cluster_core::state::image::{Extent, UpstreamImage, whole};
 use control::audit_trail::Trail;
 use control::images::{batch, deletion, history, list, records};
 use control::integrations::signing_rules;
@@ -469,11 +469,17 @@ impl Case<'_> {
                 .await
                 .expect("a lease");
         let evict = async || {
-            self.registry.upstreams.evict(self.registry, &image, |_| Ok(true)).await.expect("an answer")
+            self.registry.upstreams.evict(self.registry, &image, &mut |_| Ok(true)).await.expect("an answer")
         };
-        assert_eq!(evict().await, Err(KeepReason::Leased), "{}", self.name);
+        assert!(!evict().await, "{}", self.name);
         drop(leased);
-        assert_eq!(evict().await, Ok(true), "{}", self.name);
+        // The lease ends in the background.
+        let eviction = async {
+            while !evict().await {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(120), eviction).await.expect("an eviction");
         assert_eq!(self.active("cached"), self.expected(|row| !row.is_deleted), "{}", self.name);
     }
 

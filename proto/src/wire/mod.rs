@@ -3,7 +3,7 @@
 //! Generated types are used only in functions that encode or decode. `cluster-core` converts commands, responses and
 //! records to its own types, and `cluster` those of Raft.
 
-#[allow(clippy::module_inception, reason = "generated")]
+#[allow(clippy::module_inception, clippy::large_enum_variant, reason = "generated")]
 pub mod command {
     include!(concat!(env!("OUT_DIR"), "/shoal.command.v1.rs"));
 }

@@ -282,6 +282,7 @@ fn responses_can_be_decoded_by_another_node() {
         Response::ClusterInitialized,
         Response::AlreadyInitialized { cluster_id: [1; 16], registry },
         Response::BlobLinked { generation: UploadId::new(node, 2) },
+        Response::FetchedStored { evicted: vec![digest], generation: Some(UploadId::new(node, 2)) },
         Response::StagingExpired,
         Response::Mounted { size: 0 },
         Response::NotMounted,

@@ -6,6 +6,7 @@ use proto::lifecycle::Action;
 use proto::name::Tag;
 use proto::settings::{DocumentId, Quota};
 
+use super::fetched::StoreFetched;
 use super::push::{CommitBlob, MountBlob, PutManifest};
 use super::removal::RemoveImage;
 use crate::key::RepositoryId;
@@ -171,6 +172,14 @@ pub enum ImageCommand {
         duration_ms: u64,
     },
     AssignToCache(AssignToCache),
+    /// Needs level [`PENDING_TAGS`](crate::format_level::PENDING_TAGS), like the next one.
+    StoreFetched(StoreFetched),
+    /// Forgets a pending tag if it waits for this image.
+    DropPendingTag {
+        repository: RepositoryId,
+        tag: Tag,
+        digest: Digest,
+    },
     /// Removes tags and images by the rules of Amazon ECR's BatchDeleteImage. An image that an index lists is not
     /// deleted.
     Delete {
@@ -242,6 +251,38 @@ pub enum ImageCommand {
 }
 
 impl ImageCommand {
+    /// Returns the command that stores a manifest of `source` and moves its tags at once, by the rules of that source.
+    pub fn put_fetched(source: &Source, manifest: PutManifest) -> Self {
+        match source {
+            // The next pass adds the times. Until then, rules about unpulled images must not take the image for unused.
+            Source::Import(Some(import)) => Self::Import(ImportImage {
+                manifest,
+                import: import.clone(),
+                pushed_ms: None,
+                last_pull_ms: Some(u64::MAX),
+            }),
+            cache => Self::Put(PutImage {
+                manifest,
+                rules: PushRules::Upstream,
+                provenance: Some(cache.clone().into()),
+            }),
+        }
+    }
+
+    /// Returns the layer or manifest that the command adds to a repository, and that may complete an image.
+    pub(crate) fn arrival(&self) -> Option<(RepositoryId, Digest)> {
+        match self {
+            Self::CommitBlob(CommitBlob { repository, digest, .. })
+            | Self::MountBlob(MountBlob { repository, digest, .. })
+            | Self::LinkBlob { repository, digest }
+            | Self::Put(PutImage { manifest: PutManifest { repository, digest, .. }, .. })
+            | Self::Import(ImportImage { manifest: PutManifest { repository, digest, .. }, .. }) => {
+                Some((repository.clone(), *digest))
+            }
+            _ => None,
+        }
+    }
+
     /// Whether the command can make the state larger. Such commands are refused while the disk is nearly full.
     pub fn can_grow_state(&self) -> bool {
         !matches!(
@@ -249,6 +290,7 @@ impl ImageCommand {
             Self::Remove(_)
                 | Self::Lease { duration_ms: 0, .. }
                 | Self::AssignToCache(_)
+                | Self::DropPendingTag { .. }
                 | Self::Delete { .. }
                 | Self::DeleteManifest { .. }
                 | Self::DeleteTag { .. }
@@ -283,6 +325,7 @@ impl ImageCommand {
             Self::DeleteOrArchive(change) => 1024 + 132 * (change.tags.len() + change.only_tags.len()),
             Self::RecordEvent(_) => 4096,
             Self::Remove(remove) => remove.estimated_len(),
+            Self::StoreFetched(store) => store.estimated_len(),
             Self::AssignToCache(assign) => 1024 + 80 * assign.digests.len(),
             _ => 1024,
         }

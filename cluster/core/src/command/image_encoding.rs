@@ -31,6 +31,8 @@ oneof!(ImageCommand = Kind in ImageCommand {
         repository, digest, holder, duration_ms
     }),
     AssignToCache(assign) = AssignToCache(assign),
+    StoreFetched(store) = StoreFetched(store),
+    DropPendingTag { repository, tag, digest } = DropPendingTag(wire::DropPendingTag { repository, tag, digest }),
     DeleteManifest { repository, digest } = DeleteManifest(wire::DeleteManifest { repository, digest }),
     DeleteTag { repository, tag, digest } = DeleteTag(wire::DeleteTag { repository, tag, digest }),
     SetStorageClass { repository, digest, target } = SetStorageClass(wire::SetStorageClass {

@@ -12,8 +12,10 @@ use proto::upload::UploadId;
 use super::super::encoding::tests::{any_digest, any_manifest, any_repository, check_fixture};
 use super::*;
 use crate::command::encoding::DecodeError;
+use crate::command::fetched::{Fetched, FetchedManifest, StoreFetched};
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::{Batch, Command, ImageRefusal, Receipt, Response};
-use crate::record::{EndedScan, ScanState, StorageClass};
+use crate::record::{EndedScan, ScanState, Source, StorageClass};
 
 fn any_tag() -> impl Strategy<Value = Tag> {
     "[a-z]{1,128}".prop_map(|text| text.parse().unwrap())
@@ -54,6 +56,21 @@ pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageComm
             rules: dialect,
             provenance: None
         })),
+        (any_manifest(), any_digest()).prop_map(|(manifest, digest)| {
+            let evictions =
+                vec![RemoveImage::of_user(manifest.repository.clone(), Some(digest), Removal::Delete)];
+            let fetched = FetchedManifest {
+                manifest,
+                needs: vec![digest],
+                attestations: Vec::new(),
+                complete: vec![digest; 2],
+            };
+            ImageCommand::StoreFetched(StoreFetched {
+                content: Fetched::Manifest(fetched),
+                source: Source::Cache(None),
+                evictions,
+            })
+        }),
         (any_repository(), name).prop_map(|(repository, image)| ImageCommand::Delete { repository, image }),
         (any_repository(), any_digest())
             .prop_map(|(repository, digest)| ImageCommand::DeleteManifest { repository, digest }),

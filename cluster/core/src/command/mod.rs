@@ -7,6 +7,7 @@
 mod author;
 mod bucket;
 pub mod encoding;
+pub mod fetched;
 pub mod image;
 mod image_encoding;
 pub mod job;
@@ -108,6 +109,9 @@ impl Command {
                 ImageCommand::RecordEvent(_) => format_level::RECALLS,
                 ImageCommand::Remove(_) | ImageCommand::Lease { .. } | ImageCommand::AssignToCache(_) => {
                     format_level::KEEPING
+                }
+                ImageCommand::StoreFetched(_) | ImageCommand::DropPendingTag { .. } => {
+                    format_level::PENDING_TAGS
                 }
                 ImageCommand::Put(ref put) if put.provenance.is_some() => format_level::KEEPING,
                 ImageCommand::Put(ref put) if put.rules == image::PushRules::Trash => {

@@ -81,6 +81,11 @@ impl RemoveImage {
         Self { repository, cause: Cause::User, removal, image, parts: Vec::new(), settings }
     }
 
+    /// Returns the image and its parts.
+    pub fn manifests(&self) -> impl Iterator<Item = Digest> {
+        self.image.iter().chain(&self.parts).map(|planned| planned.digest)
+    }
+
     pub(super) fn estimated_len(&self) -> usize {
         let planned = |one: &Planned| 128 + 132 * one.tags.as_ref().map_or(0, Vec::len);
         let tags = if let Removal::Tags(tags) = &self.removal { tags.len() } else { 1 };

@@ -92,6 +92,8 @@ pub enum Response {
     PrincipalRefused(PrincipalRefusal),
     /// Deleted images and tags: each tag with its image, and images without tags.
     ImagesDeleted(Vec<(Digest, Option<Tag>)>),
+    /// Fetched content was stored after the eviction of these images. A layer that was committed has this generation.
+    FetchedStored { evicted: Vec<Digest>, generation: Option<UploadId> },
     /// The change of images was made, now or by an earlier command.
     ImageChanged,
     /// The change of images was refused.

@@ -69,6 +69,7 @@ oneof!(Response = Kind {
     PrincipalChanged = PrincipalChanged(Nothing {}),
     PrincipalRefused(refusal) = PrincipalRefused(refusal),
     ImagesDeleted(images) = ImagesDeleted(wire::RemovedImages { images }),
+    FetchedStored { evicted, generation } = FetchedStored(wire::FetchedStored { evicted, generation }),
     ImageChanged = ImageChanged(Nothing {}),
     ImageRefused(refusal) = ImageRefused(refusal),
     TagImmutable { tag } = TagImmutable(tag),

@@ -4,7 +4,7 @@ use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::Tag;
 
-use super::registry::{append, parse_repository_and_digest, repository_prefix};
+use super::registry::{append, parse_repository_and_digest, parse_repository_of, repository_prefix};
 use crate::repository_id::RepositoryId;
 
 /// Prefix of every [`tag`] key of a repository.
@@ -165,4 +165,30 @@ pub(crate) fn leases(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
 
 pub(crate) fn lease(id: &RepositoryId, digest: &Digest, holder: u64) -> Vec<u8> {
     append(leases(id, digest), &holder.to_be_bytes())
+}
+
+/// Prefix of every [`pending_tag`] key.
+pub(crate) const PENDING_TAGS: &[u8] = b"8";
+
+/// Prefix of every [`pending_tag`] key of a repository.
+pub(crate) fn pending_tags(id: &RepositoryId) -> Vec<u8> {
+    repository_prefix(PENDING_TAGS[0], id)
+}
+
+pub(crate) fn pending_tag(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
+    append(pending_tags(id), tag.as_str().as_bytes())
+}
+
+pub(crate) fn parse_pending_tag(key: &[u8]) -> Option<(RepositoryId, Tag)> {
+    let tag = std::str::from_utf8(key.rsplit(|byte| *byte == 0).next()?).ok()?;
+    Some((parse_repository_of(key)?, tag.parse().ok()?))
+}
+
+/// Prefix of every [`pending_tag_of_manifest`] key of a manifest.
+pub(crate) fn pending_tags_of_manifest(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
+    append(repository_prefix(b'9', id), &digest.to_bytes())
+}
+
+pub(crate) fn pending_tag_of_manifest(id: &RepositoryId, digest: &Digest, tag: &Tag) -> Vec<u8> {
+    append(pending_tags_of_manifest(id, digest), tag.as_str().as_bytes())
 }

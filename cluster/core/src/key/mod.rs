@@ -36,6 +36,8 @@
 //! z           account 0 region 0 name 0 digest                      bytes of the manifest in the trash
 //! 7           account 0 region 0 name 0 fallback tag 0 digest       empty: the attachment went to the trash with that subject
 //! 6           account 0 region 0 name 0 digest, holder, 8 bytes     record Lease
+//! 8           account 0 region 0 name 0 tag                         record PendingTag
+//! 9           account 0 region 0 name 0 digest tag                  empty: the pending tag waits for the manifest
 //! N           account 0 region 0                                    record Count: repositories, once counted
 //! B           account 0 region 0 name 0                             record RepositoryBytes, once counted
 //! H           account 0 region 0                                    record RegistryBytes: bytes of its repositories

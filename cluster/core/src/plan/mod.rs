@@ -8,6 +8,8 @@ pub mod bucket;
 pub mod cache;
 pub mod cool_down;
 pub mod copy_requests;
+pub mod eviction;
+pub mod fetch;
 pub mod floor;
 pub mod forming;
 pub mod jobs;

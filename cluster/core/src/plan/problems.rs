@@ -43,6 +43,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(bucket::bucket_problems(facts));
     problems.extend(facts.stopped_caches.iter().map(cache::deletions_stopped));
     problems.extend(cache::full(&facts.nodes));
+    problems.extend(cache::stuck_tags(&facts.nodes));
     problems.extend(certificate::renewal_problems(&facts.nodes));
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));

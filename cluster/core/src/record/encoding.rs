@@ -37,7 +37,7 @@ message! {
     }
 }
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });
-message!(LinkRecord = Link { references, survives_region_loss });
+message!(LinkRecord = Link { references, survives_region_loss, fetched_from });
 record!(ReferrerRecord = Referrer { media_type, size, artifact_type, annotations });
 message! {
     BlobRecord = Blob {
@@ -73,10 +73,14 @@ impl Record for BlobRecord {
 impl Record for LinkRecord {
     type Wire = wire::Link;
 
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
     fn version(&self) -> u8 {
-        if self.survives_region_loss { Self::VERSION } else { 1 }
+        match (&self.fetched_from, self.survives_region_loss) {
+            (None, false) => 1,
+            (None, true) => 2,
+            (Some(_), _) => 3,
+        }
     }
 }
 

@@ -113,8 +113,9 @@ fn records_of_blobs_keep_their_bytes() {
     let blob = BlobRecord { region_loss_links: 1, ..blob };
     check(&blob, &format!("04{}3a0301ac0242060a02757310024801", &stored[2..]));
     assert!(matches!(BlobRecord::decode(&[6, 8, 1]), Err(RecordError::UnknownVersion(6))));
-    check(&LinkRecord { references: 1, survives_region_loss: false }, "010801");
-    check(&LinkRecord { references: 1, survives_region_loss: true }, "0208011001");
+    check(&LinkRecord { references: 1, ..LinkRecord::default() }, "010801");
+    check(&LinkRecord { fetched_from: Some("a".to_owned()), ..LinkRecord::default() }, "031a0161");
+    check(&LinkRecord { references: 1, survives_region_loss: true, fetched_from: None }, "0208011001");
 }
 
 fn node() -> NodeRecord {

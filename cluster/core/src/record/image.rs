@@ -74,6 +74,22 @@ pub(crate) struct LeaseRecord {
 
 record!(LeaseRecord = Lease { until_ms });
 
+/// Tag of a cache or an import whose image has not arrived yet. The manifest is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingTag {
+    pub digest: Digest,
+    /// Entries of the index that must arrive, because the tag's former image has their platforms here. Otherwise one
+    /// platform is enough.
+    pub needs: Vec<Digest>,
+    /// Entries of the index that are no platforms.
+    pub attestations: Vec<Digest>,
+    pub source: Source,
+    /// Author of the tag's move.
+    pub author: String,
+}
+
+record!(PendingTag = PendingTag { digest, needs, attestations, source, author });
+
 choice!(StorageClass: bool => { Active = false, Archived = true });
 choice!(StorageClass: i32 => { Active = 1, Archived = 2 });
 

@@ -38,7 +38,7 @@ pub use document::{DocumentRecord, RegistryDocument};
 pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};
 pub(crate) use image::{CountRecord, ImageRecord, LeaseRecord};
-pub use image::{ImageState, ReplicaRecord, TrashRecord};
+pub use image::{ImageState, PendingTag, ReplicaRecord, TrashRecord};
 pub use job::{Job, JobClass, JobDocument, JobError};
 pub use join_token::JoinTokenRecord;
 pub(crate) use node::NodeLevels;
@@ -264,6 +264,8 @@ pub struct LinkRecord {
     pub references: u32,
     /// Copy of [`RepositoryRecord::survives_region_loss`] from the time when the blob was last linked.
     pub survives_region_loss: bool,
+    /// The [`Source::server`] from which a cache has fetched the blob for this repository.
+    pub fetched_from: Option<String>,
 }
 
 /// Referrer as shown in a listing.

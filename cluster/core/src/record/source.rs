@@ -52,6 +52,12 @@ impl Source {
             )
     }
 
+    /// Returns the host of a cache's upstream registry.
+    pub fn server(&self) -> Option<&str> {
+        let Self::Cache(Some(name)) = self else { return None };
+        name.split_once('/').map(|(host, _)| host)
+    }
+
     pub fn is_cache(&self) -> bool {
         matches!(self, Self::Cache(_))
     }

@@ -62,6 +62,23 @@ pub fn repositories_with_blob<V: View>(
     Ok(first_page(view, &prefix, limit, |row| row.parse())?.items)
 }
 
+/// Returns a blob that a cache of the registry has fetched from `server`, for one of the first repositories that link it.
+pub fn fetched_blob<V: View>(
+    view: &V,
+    registry: &RegistryId,
+    digest: &Digest,
+    server: &str,
+) -> StateResult<Option<BlobRecord>, V> {
+    const MAX_REPOSITORIES: usize = 1000;
+    for name in repositories_with_blob(view, registry, digest, MAX_REPOSITORIES)? {
+        let link = link(view, &RepositoryId { registry: registry.clone(), name }, digest)?;
+        if link.is_some_and(|link| link.fetched_from.as_deref() == Some(server)) {
+            return blob(view, digest);
+        }
+    }
+    Ok(None)
+}
+
 /// Returns up to `limit` repositories of any registry that link the blob. Reads two keys for each registry.
 pub fn linking_repositories<V: View>(
     view: &V,

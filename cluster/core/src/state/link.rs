@@ -136,6 +136,19 @@ fn write_link<V: ViewMut>(
     Ok(())
 }
 
+/// Notes that a cache has fetched a linked blob from `server`.
+pub(super) fn note_server<V: ViewMut>(
+    view: &mut V,
+    id: &RepositoryId,
+    digest: &Digest,
+    server: Option<&str>,
+) -> StateResult<(), V> {
+    if let Some((link, server)) = link(view, id, digest)?.zip(server) {
+        write(view, key::link(id, digest), &LinkRecord { fetched_from: Some(server.to_owned()), ..link });
+    }
+    Ok(())
+}
+
 /// Updates `record`, which the caller writes, after [`LinkRecord::survives_region_loss`] of a link has changed.
 fn count_region_loss_link<V: ViewMut>(
     view: &mut V,
@@ -227,8 +240,9 @@ fn change_references<V: ViewMut>(
     let Some(references) = change(link.references) else {
         return Err(inconsistent(key, "the link has a wrong reference count"));
     };
+    let was_unused = link.references == 0;
     write(view, key, &LinkRecord { references, ..link });
-    if link.references == 0 || references == 0 {
+    if was_unused || references == 0 {
         usage::update_sizes(view, id, digest, references > 0)?;
     }
     Ok(())

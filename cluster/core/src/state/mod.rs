@@ -18,6 +18,7 @@ pub mod document;
 pub mod edge_passwords;
 pub mod event;
 pub mod event_consumer;
+mod fetched;
 pub mod filtered;
 pub mod history;
 pub mod image;
@@ -32,6 +33,7 @@ pub mod migration;
 pub mod needed_copies;
 pub mod node;
 mod page;
+pub mod pending_tag;
 pub mod principal;
 pub mod quota;
 pub mod recall;
@@ -43,6 +45,7 @@ pub mod rewind;
 pub mod saved_state;
 mod settings;
 pub mod tag;
+pub mod tag_watch;
 pub mod totals;
 pub mod usage;
 
@@ -92,7 +95,8 @@ pub fn apply_entry<V: ViewMut>(
     for command in batch.commands {
         let cluster_level = known_level.map_or_else(|| node::level(view), Ok)?;
         known_level = (!may_change_context(&command)).then_some(cluster_level);
-        responses.push(apply_one(view, ApplyContext { now_ms, index, entry_level, cluster_level }, command)?);
+        let context = ApplyContext { now_ms, index, entry_level, cluster_level, has_room: false };
+        responses.push(apply_one(view, context, command)?);
         if known_level.is_none() {
             now_ms = log_time(view)?;
         }
@@ -159,6 +163,22 @@ fn apply_to_images<V: ViewMut>(
     if context.entry_level >= format_level::KEEPING && command.is_older_removal() {
         return Ok(Response::ImageRefused(ImageRefusal::Changed));
     }
+    let arrival = command.arrival();
+    let response = change_images(view, context, command)?;
+    // Moving a tag stores its manifest once more, which completes nothing.
+    if let Some((id, part)) = arrival
+        && !matches!(response, Response::ManifestStored { created: false, .. })
+    {
+        fetched::move_tags(view, context, &id, part, &[])?;
+    }
+    Ok(response)
+}
+
+fn change_images<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    command: ImageCommand,
+) -> StateResult<Response, V> {
     match command {
         ImageCommand::CommitBlob(commit) => {
             let response = link::commit(view, context, &commit)?;
@@ -188,6 +208,10 @@ fn apply_to_images<V: ViewMut>(
             image::lease::set(view, context, (&repository, &digest), holder, duration_ms)
         }
         ImageCommand::AssignToCache(assign) => image::source::assign_to_cache(view, context, &assign),
+        ImageCommand::StoreFetched(store) => fetched::store(view, context, store),
+        ImageCommand::DropPendingTag { repository, tag, digest } => {
+            fetched::drop_pending_tag(view, &repository, &tag, digest)
+        }
         ImageCommand::Delete { repository, image } => {
             image::delete::delete(view, context, &repository, image)
         }

@@ -39,6 +39,8 @@ pub(super) struct ApplyContext {
     pub(super) entry_level: u32,
     /// Level of the cluster before the command. It is read once and reused, because that needs all node records.
     pub(super) cluster_level: u32,
+    /// The command is a part of another one, which has checked the quotas on images and bytes.
+    pub(super) has_room: bool,
 }
 
 #[cfg(test)]
@@ -46,7 +48,7 @@ impl ApplyContext {
     /// Returns the context of an entry with all effects of this release.
     pub(super) const fn for_test(now_ms: u64, index: u64) -> Self {
         use crate::format_level::NEWEST;
-        Self { now_ms, index, entry_level: NEWEST, cluster_level: NEWEST }
+        Self { now_ms, index, entry_level: NEWEST, cluster_level: NEWEST, has_room: false }
     }
 }
 

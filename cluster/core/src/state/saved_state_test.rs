@@ -57,7 +57,7 @@ fn state(names: &[&str]) -> Vec<Pair> {
     for name in names {
         view.put(
             key::link(&id(name), &layer),
-            LinkRecord { references: 1, survives_region_loss: false }.encode(),
+            LinkRecord { references: 1, ..LinkRecord::default() }.encode(),
         );
         view.put(key::manifest(&id(name), &image), manifest.encode());
         view.put(key::manifest_content(&id(name), &image), b"image".to_vec());

@@ -6,13 +6,14 @@ use proto::digest::Digest;
 use proto::name::Tag;
 
 use super::page::{Page, all_rows, names_with_prefix, page, page_with_prefix};
+use super::pending_tag;
 use super::records::{StateResult, read, write};
 use crate::command::Response;
 use crate::key::{self, RepositoryId};
 use crate::record::TagRecord;
 use crate::view::{View, ViewMut};
 
-/// Points a tag to `record.digest`, wherever it pointed before. Returns the other manifest that has lost the tag.
+/// Points a tag to `record.digest`, wherever it pointed or was about to. Returns the other manifest that has lost the tag.
 pub(super) fn point<V: ViewMut>(
     view: &mut V,
     id: &RepositoryId,
@@ -20,6 +21,7 @@ pub(super) fn point<V: ViewMut>(
     record: &TagRecord,
 ) -> StateResult<Option<Digest>, V> {
     let before = tag(view, id, name)?.map(|before| before.digest);
+    pending_tag::delete(view, id, name)?;
     if let Some(before) = &before {
         view.delete(key::tag_of_manifest(id, before, name));
     }

@@ -2,10 +2,10 @@
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::eviction::longest_unused_first;
 use cluster_core::record::Source;
 use cluster_core::state::image::UpstreamImage;
 use cluster_core::state::{self, document};
-use node_core::registry::upstream::longest_unused_first;
 use node_core::registry::{Registry, RegistryResult as Result};
 use proto::digest::Digest;
 use proto::identity::RegistryId;

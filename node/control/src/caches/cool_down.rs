@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::cool_down::{CHECK_INTERVAL_MS, held_at, is_due};
+use cluster_core::node_report::MAX_STUCK_TAGS;
+use cluster_core::plan::cool_down::{CHECK_INTERVAL_MS, held_at, is_due, is_stuck};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -24,6 +25,7 @@ use tokio::task::block_in_place;
 
 use super::cached_images::{CacheId, CachedImage, caches};
 use super::watches::{cached_image, waiting_tag};
+use crate::names::image_name;
 use crate::records;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -42,6 +44,8 @@ pub struct CoolDownChecks {
     pass_ms: u64,
     /// Time of each check of the last hour that failed, or that only repeated a release.
     attempts: HashMap<(RepositoryId, Tag), u64>,
+    /// The tags that the last pass has reported.
+    stuck: Vec<(RepositoryId, Reference)>,
 }
 
 /// Work that the watches of one registry call for.
@@ -50,6 +54,7 @@ struct Pass {
     due: Vec<DueTag>,
     obsolete: Vec<DocumentId>,
     waiting: u64,
+    stuck: Vec<(RepositoryId, Reference)>,
 }
 
 struct DueTag {
@@ -70,13 +75,17 @@ impl PeriodicTask for CoolDownChecks {
     fn on_follower(&mut self) {
         self.pass_ms = 0;
         self.registry.upstreams.watch_metrics().waiting.store(0, Relaxed);
+        self.registry.upstreams.watch_metrics().stuck.lock().clear();
     }
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let (metadata, now_ms) = (self.registry.metadata.clone(), self.registry.clock.now_ms());
         let caches = caches(&metadata.read_local()?, |following| following.cool_down_seconds.is_some())?;
-        if caches == self.caches && now_ms.abs_diff(self.pass_ms) < PASS_INTERVAL_MS {
+        if caches == self.caches
+            && now_ms.abs_diff(self.pass_ms) < PASS_INTERVAL_MS
+            && !self.has_stuck_tag_moved()?
+        {
             return Ok(());
         }
         for (cache, _) in Vec::from_iter(caches.iter().filter(|cache| !self.caches.contains(cache))) {
@@ -84,6 +93,7 @@ impl PeriodicTask for CoolDownChecks {
         }
         self.attempts.retain(|_, at_ms| now_ms.abs_diff(*at_ms) < CHECK_INTERVAL_MS);
         let (registries, mut waiting) = (state::document::registries(&metadata.read_local()?)?, 0);
+        let mut stuck = Vec::new();
         for id in registries {
             let pass = block_in_place(|| self.plan(&id, now_ms))?;
             for batch in pass.obsolete.chunks(BATCH_SIZE) {
@@ -92,17 +102,37 @@ impl PeriodicTask for CoolDownChecks {
                 propose_all(&metadata, Vec::from_iter(batch.iter().map(deletion)).into_iter()).await?;
             }
             waiting += pass.waiting;
+            stuck.extend(pass.stuck);
             self.check(pass.due, now_ms).await;
         }
         self.registry.upstreams.watch_metrics().waiting.store(waiting, Relaxed);
-        (self.caches, self.pass_ms) = (caches, now_ms);
+        stuck.truncate(MAX_STUCK_TAGS);
+        let names = stuck
+            .iter()
+            .map(|(repository, tag)| (repository.registry.to_string(), image_name(repository, tag)));
+        *self.registry.upstreams.watch_metrics().stuck.lock() = names.collect();
+        (self.caches, self.pass_ms, self.stuck) = (caches, now_ms, stuck);
         Ok(())
     }
 }
 
 impl CoolDownChecks {
     pub fn new(registry: Registry) -> Self {
-        Self { registry, caches: Vec::new(), pass_ms: 0, attempts: HashMap::new() }
+        Self { registry, caches: Vec::new(), pass_ms: 0, attempts: HashMap::new(), stuck: Vec::new() }
+    }
+
+    /// Whether a reported tag has taken an image, so that its problem should end now.
+    fn has_stuck_tag_moved(&self) -> Result<bool> {
+        for (repository, tag) in &self.stuck {
+            let cool_down = self.registry.upstream_of(repository)?.and_then(|upstream| upstream.cool_down);
+            let watch = self.registry.watch(repository, tag)?;
+            if !cool_down.is_some_and(|cool_down| {
+                watch.hold_of(cool_down).is_some_and(|hold| is_stuck(hold, cool_down))
+            }) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Blocks.
@@ -129,14 +159,17 @@ impl CoolDownChecks {
             };
             pass.waiting += u64::from(waiting_tag(registry, &repository, &upstream, &watch)?.is_some());
             let Reference::Tag(tag) = &watch.reference else { return Ok(()) };
-            let is_due = is_due(hold, cool_down, now_ms);
-            let is_late =
-                cached.is_some() && cached != hold.served && !registry.ignores_upstream(&repository, tag)?;
-            let name = (repository, tag.clone());
-            if (is_due || is_late)
-                && idle_ms < UNUSED_MS + 2 * cool_down.length_ms
-                && !self.attempts.contains_key(&name)
+            if idle_ms >= UNUSED_MS + 2 * cool_down.length_ms
+                || registry.ignores_upstream(&repository, &upstream, tag)?
             {
+                return Ok(());
+            }
+            pass.stuck
+                .extend(is_stuck(hold, cool_down).then(|| (repository.clone(), watch.reference.clone())));
+            let (is_due, is_late) =
+                (is_due(hold, cool_down, now_ms), cached.is_some() && cached != hold.served);
+            let name = (repository, tag.clone());
+            if (is_due || is_late) && !self.attempts.contains_key(&name) {
                 pass.due.push(DueTag { name, upstream, is_repeat: !is_due });
             }
             Ok(())
@@ -153,7 +186,7 @@ impl CoolDownChecks {
     async fn check(&mut self, due: Vec<DueTag>, now_ms: u64) {
         let registry = &self.registry;
         let check = |DueTag { name: (repository, tag), upstream, is_repeat }| async move {
-            let checked = registry.check_held_tag(&repository, &upstream, &tag).await;
+            let checked = registry.upstreams.check_held_tag(registry, &repository, &upstream, &tag).await;
             // The circuit breaker limits the requests of an outage, and logs it.
             let failure = checked.err().filter(|error| !error.is_outage() && !error.is_storage_failure());
             if let Some(error) = &failure {

@@ -6,7 +6,6 @@ pub mod changes;
 pub mod cool_down;
 pub mod deletions;
 pub mod host_names;
-pub mod pending_tags;
 pub mod prefetch;
 mod refresh;
 pub mod rules;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
+use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::{Actor, PolicyAction};
 use node_core::registry::upstream::{UpstreamError, advice};
@@ -40,18 +41,28 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
     if let Some(reason) = &skip_cool_down {
         skip(control, actor, (&repository, &reference), &upstream, reason).await?;
     }
+    upstreams.forget_missing(&repository, &reference);
     let Reference::Tag(tag) = &reference else {
+        upstreams.refresh(registry, &repository, &upstream, &reference).await.map_err(failed)?;
         let digest = reference.to_string();
         return Ok(CacheRefresh { image, digest, previous_digest: None, is_pending: false, waiting: None });
     };
-    let newest_here = || upstreams.newest_image(registry, &repository, tag);
-    let previous = newest_here().await?.map(|(digest, _)| digest);
-    upstreams.forget_missing(&repository, &reference);
-    upstreams.refresh(registry, &repository, &upstream, &reference).await.map_err(failed)?;
-    // Other nodes see the tag once its image is complete. The fetch goes on after this time.
-    let completion = upstreams.complete_tag(registry, &repository, &upstream, tag);
-    tokio::time::timeout(COMPLETION_TIMEOUT, completion).await.unwrap_or(Ok(())).map_err(failed)?;
-    let (digest, is_pending) = newest_here().await?.unzip();
+    let previous = {
+        let reader = control.metadata.read().await?;
+        let pending =
+            state::pending_tag::pending_tag(&reader, &repository, tag)?.map(|pending| pending.digest);
+        pending.or(state::tag::tag(&reader, &repository, tag)?.map(|record| record.digest))
+    };
+    let resolved = upstreams.refresh(registry, &repository, &upstream, &reference).await.map_err(failed)?;
+    if let Some(image) = resolved.pending {
+        // The fetch goes on after this time.
+        let completion = upstreams.complete_tag(registry, &repository, &upstream, tag, image);
+        tokio::time::timeout(COMPLETION_TIMEOUT, completion).await.unwrap_or(Ok(())).map_err(failed)?;
+    }
+    let stored =
+        state::tag::tag(&control.metadata.read().await?, &repository, tag)?.map(|record| record.digest);
+    let (digest, is_pending) =
+        (resolved.pending.or(stored), resolved.pending.is_some_and(|image| stored != Some(image)));
     let server = (upstream.url.as_str(), upstream.credential.as_deref());
     let newest = upstreams
         .test(registry, &repository.registry, server, Some((&upstream.repository, &reference)))
@@ -72,13 +83,15 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
             "the tag is held at an image that is {recalled}: use --skip-cool-down"
         )));
     }
-    upstreams.fetch_missing_layers(registry, &repository, &upstream, digest);
+    if resolved.pending.is_none() {
+        upstreams.fetch_rest(registry, &repository, &upstream, &reference, &resolved);
+    }
     upstreams.refresh_attachments(registry, &repository, &upstream, digest).await.map_err(failed)?;
     Ok(CacheRefresh {
         image,
         digest: digest.to_string(),
         previous_digest: previous.map(|digest| digest.to_string()),
-        is_pending: is_pending.unwrap_or_default(),
+        is_pending,
         waiting,
     })
 }
@@ -95,7 +108,7 @@ async fn skip(
         .cool_down
         .ok_or_else(|| Error::conflict("the cache has no cool-down: leave out --skip-cool-down"))?;
     if let Reference::Tag(tag) = reference
-        && control.registry.ignores_upstream(repository, tag)?
+        && control.registry.ignores_upstream(repository, upstream, tag)?
     {
         return Err(Error::conflict(UNCHANGED));
     }

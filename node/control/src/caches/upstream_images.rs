@@ -7,15 +7,15 @@
 use std::time::Duration;
 
 use blobs::VolumeSpace;
+use cluster_core::command::removal::RemoveImage;
 use cluster_core::command::{Command, JobChange, JobCommand};
+use cluster_core::plan::eviction::longest_unused_first;
 use cluster_core::record::Job;
 use cluster_core::state;
 use cluster_core::state::image::UpstreamImage;
 use macros::boxed;
 
 use crate::freed_space::{FreedSpace, Scope};
-use node_core::registry::image_deletion::ImageDeletion;
-use node_core::registry::upstream::longest_unused_first;
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -109,12 +109,12 @@ impl UpstreamImageEviction {
             return Ok(None);
         }
         let mut bytes = 0;
-        let measure = |plan: &ImageDeletion| {
+        let mut measure = |plan: &RemoveImage| {
             let reader = self.registry.metadata.read_local()?;
             bytes = FreedSpace::of_images(&reader, repository, plan.manifests(), Scope::Node(node))?.bytes;
             Ok(true)
         };
-        let is_deleted = self.registry.upstreams.evict(&self.registry, image, measure).await? == Ok(true);
+        let is_deleted = self.registry.upstreams.evict(&self.registry, image, &mut measure).await?;
         Ok(is_deleted.then_some(bytes))
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn waiting_tag(
     hold.waiting.retain(|sighting| recalls.check_digest(&sighting.digest).is_none());
     let Some((next, release_ms)) = next_release(&hold, cool_down) else { return Ok(None) };
     let is_over = match &watch.reference {
-        Reference::Tag(tag) => registry.ignores_upstream(repository, tag)?,
+        Reference::Tag(tag) => registry.ignores_upstream(repository, upstream, tag)?,
         Reference::Digest(digest) => {
             release_ms <= registry.clock.now_ms() || registry.stored_manifest(repository, digest)?.is_some()
         }

@@ -24,8 +24,6 @@ use cluster_core::state::image::{Extent, Whole, whole};
 use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
 use node_core::images::{CompleteImage, Completion};
-use node_core::registry::ManifestRefusal;
-use node_core::registry::upstream::CopyTurn;
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
@@ -74,19 +72,14 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
         }
     }
     let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
-    let mut turn = CopyTurn::take(&control.registry, &from).await?;
-    let (digest, left_out) = loop {
-        match copy_once(control, actor, (&from, &reference), (&to, &tags), purpose).await {
-            Ok(copied) => break copied,
-            Err(failure) if failure.is_crowded_out && turn.retry_alone().await => {}
-            Err(CopyFailure { error: Error::NoImage, .. }) if request.removes => {
+    let (digest, left_out) =
+        match copy_image(control, actor, (&from, &reference), (&to, &tags), purpose).await {
+            Err(Error::NoImage) if request.removes => {
                 let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
                 return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(Error::NoImage);
             }
-            Err(failure) => return Err(failure.error),
-        }
-    };
-    drop(turn);
+            copied => copied?,
+        };
     // Within a repository, the source stays if it is a digest or the target's tag: deleting it would delete the copy.
     let is_same_image = match &reference {
         Reference::Tag(tag) => tags.first() == Some(tag),
@@ -99,43 +92,34 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     Ok(ImageCopied { left_out, ..copied(&to, tags.first(), digest) })
 }
 
-struct CopyFailure {
-    error: Error,
-    /// See [`ImageError::is_crowded_out`].
-    is_crowded_out: bool,
-}
-
-impl From<ImageError> for CopyFailure {
-    fn from(error: ImageError) -> Self {
-        Self { is_crowded_out: error.is_crowded_out(), error: error.into() }
-    }
-}
-
-impl From<Error> for CopyFailure {
-    fn from(error: Error) -> Self {
-        Self { error, is_crowded_out: false }
-    }
-}
+/// Number of times that a copy reads its source. Under a small quota, a cache can evict it before it is leased.
+const MAX_READS: usize = 32;
 
 /// Copies an image with these tags, and returns its digest with the attachments that were left out.
-async fn copy_once(
+async fn copy_image(
     control: &Control,
     actor: &Actor,
     (from, reference): (&RepositoryId, &Reference),
     (to, tags): (&RepositoryId, &[Tag]),
     purpose: Purpose,
-) -> Result<(Digest, BTreeSet<Digest>), CopyFailure> {
+) -> Result<(Digest, BTreeSet<Digest>)> {
     let registry = &control.registry;
-    let digest = images::read_here(registry, actor, from, reference, purpose).await?.manifest.digest;
     // Within a repository, a copy only adds a tag.
     let completion = if from == to { Completion::Stored } else { Completion::For(actor) };
-    let _leases = if from == to {
-        images::complete_cached(registry, actor, from, &[digest]).await?
-    } else {
-        Vec::new()
+    let mut reads = 1..MAX_READS;
+    let (digest, _leases, complete) = loop {
+        let digest = images::read_here(registry, actor, from, reference, purpose).await?.manifest.digest;
+        let leases = if from == to {
+            images::complete_cached(registry, actor, from, &[digest]).await?
+        } else {
+            Vec::new()
+        };
+        match images::complete(registry, from, digest, completion).await {
+            Err(ImageError::NotFound) if reads.next().is_some() => {}
+            complete => break (digest, leases, complete?),
+        }
     };
-    let CompleteImage { whole: Whole { mut manifests, missing, .. }, left_out, lease: _lease } =
-        images::complete(registry, from, digest, completion).await?;
+    let CompleteImage { whole: Whole { mut manifests, missing, .. }, left_out, lease: _lease } = complete;
     manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.to_vec();
     if from != to {
         refuse_incomplete(&missing)?;
@@ -144,20 +128,14 @@ async fn copy_once(
         }
     }
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
-    actor.require_on_image(Ecr::PutImage, to, &all_tags).map_err(Error::from)?;
+    actor.require_on_image(Ecr::PutImage, to, &all_tags)?;
     let (scenario, immutable_tags) = (Scenario::CreateOnPush, ImmutableTags::RefuseImage);
     let kind = if purpose == Purpose::Move { CopyKind::Move } else { CopyKind::Promotion };
     let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by: actor.author() };
-    match registry.copy_image(copy, None).await.map_err(Error::from)? {
+    match registry.copy_image(copy, None).await? {
         Ok(()) => Ok((digest, if from == to { BTreeSet::new() } else { left_out })),
         Err(ImageCopyError::NotFound) => Err(ImageError::NotFound.into()),
-        Err(refusal) => Err(CopyFailure {
-            is_crowded_out: matches!(
-                refusal,
-                ImageCopyError::LayerLost(_) | ImageCopyError::Refused(ManifestRefusal::MissingBlobs(_))
-            ),
-            error: Error::Conflict(error_chain(&refusal)),
-        }),
+        Err(refusal) => Err(Error::Conflict(error_chain(&refusal))),
     }
 }
 

@@ -103,6 +103,7 @@ async fn store(
     let notes = unmatched_filters(&source).await;
     let now_ms = time_before_pass(control).await?;
     let mut difference = edit.store(settings.clone()).await?.difference;
+    control.registry.drop_outdated_pending_tags().await?;
     difference.notes = notes;
     difference.changes.extend(of_login.changes);
     difference.needs_confirmation |= of_login.needs_confirmation;

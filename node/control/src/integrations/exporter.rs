@@ -145,14 +145,15 @@ impl<'a> Exporter<'a> {
         let may_lose_parts =
             self.registry.upstream_of(repository)?.is_some() || self.registry.current_recalls()?.count() > 0;
         if !manifests.is_empty() && may_lose_parts {
-            let complete = match images::complete_for_job(self.registry, repository, *digest).await {
-                Ok(complete) => Some(complete),
-                Err(ImageError::Upstream { source, .. }) => return Err(ExportError::Upstream(source)),
-                Err(ImageError::Recalled(recalled)) => return Err(ExportError::Recalled(recalled)),
-                Err(ImageError::Registry(error)) => return Err(error.into()),
-                // The selection meets these again.
-                Err(_) => None,
-            };
+            let complete =
+                match images::complete(self.registry, repository, *digest, images::Completion::Job).await {
+                    Ok(complete) => Some(complete),
+                    Err(ImageError::Upstream { source, .. }) => return Err(ExportError::Upstream(source)),
+                    Err(ImageError::Recalled(recalled)) => return Err(ExportError::Recalled(recalled)),
+                    Err(ImageError::Registry(error)) => return Err(error.into()),
+                    // The selection meets these again.
+                    Err(_) => None,
+                };
             manifests = tokio::task::block_in_place(select)??;
             if let Some(complete) = complete {
                 manifests.retain(|manifest| !complete.left_out.contains(&manifest.digest));

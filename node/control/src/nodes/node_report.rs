@@ -63,6 +63,7 @@ impl PeriodicTask for NodeReporter {
             differs_from_leader: self.registry.metadata.differs_from_leader(),
             cannot_store: !self.readiness.latest().can_store(),
             bucket_failure: self.registry.copies.bucket().failure(),
+            stuck_tags: self.registry.upstreams.watch_metrics().stuck.lock().clone(),
             crowded_cache: self.registry.upstreams.crowded().as_ref().map(ToString::to_string),
         });
         Ok(())

@@ -4,7 +4,7 @@ mod report;
 mod search;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use cluster_core::access::Action;
 use cluster_core::command::image::ImageCommand;
@@ -34,8 +34,6 @@ use search::{Affected, Contents};
 
 /// Maximum number of events for one recall. More would push other events out of the log.
 const MAX_EVENTS: usize = 1000;
-/// A recall must not wait long for a registry that does not respond.
-const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Document for Recall {
     const KIND: RegistryDocument = RegistryDocument::Recall;
@@ -89,6 +87,7 @@ pub async fn add(control: &Control, actor: &Actor, request: NewRecall, trail: Tr
     let stored = documents.update(&document_id(digest)?, change).await?;
     let (mut report, affected) = describe(control, digest, &stored, &contents).await?;
     if !request.dry_run {
+        control.registry.drop_outdated_pending_tags().await?;
         let event = |image| Change::ImageRecalled(image, request.reason.to_string());
         report.warnings.extend(announce(control, actor, &affected.images, event).await);
         report.reach = Some(report::reach(control, &trail, changed_index(control, &stored)?).await?);
@@ -197,44 +196,55 @@ async fn resolve(control: &Control, request: &NewRecall) -> Result<(Digest, Opti
         Reference::Digest(digest) => return Ok((digest, Some(name.to_owned()))),
         Reference::Tag(tag) => tag,
     };
-    let stored =
-        state::tag::tag(&control.metadata.read().await?, &repository, &tag)?.map(|record| record.digest);
-    let digest = match (request.digest, stored, arriving_image(control, &repository, &tag).await?) {
-        (None, Some(old), Some(new)) if old != new => {
-            return Err(Error::Conflict(format!("the cache is moving the tag from {old} to {new}: recall one of these digests")));
+    let images = images_of_tag(control, &repository, &tag).await?;
+    let digest = match (request.digest, &images[..]) {
+        (Some(digest), _) | (None, &[(digest, _)]) => digest,
+        (None, []) => {
+            return Err(Error::NotFound(
+                "there is no such tag here: recall the digest, which `shoal image history` or `shoal cache test` shows",
+            ));
         }
-        (chosen, stored, arriving) => chosen.or(stored).or(arriving).ok_or(Error::NotFound(
-            "there is no such tag here: recall the digest, which `shoal image history` or `shoal cache test` shows",
-        ))?,
+        (None, several) => {
+            let lines =
+                String::from_iter(several.iter().map(|(digest, state)| format!("\n  {digest}  {state}")));
+            return Err(Error::Conflict(format!(
+                "the tag has several images: recall one of these digests{lines}"
+            )));
+        }
     };
     Ok((digest, Some(format!("{name}:{tag}"))))
 }
 
-/// Returns an image that clients of a cache may get under the tag, although the tag is stored only after its layers. Only
-/// the node that fetches knows that for sure.
-async fn arriving_image(control: &Control, repository: &RepositoryId, tag: &Tag) -> Result<Option<Digest>> {
-    let (registry, reference) = (&control.registry, Reference::Tag(tag.clone()));
-    let Some(upstream) = registry.upstream_of(repository)? else { return Ok(None) };
-    let next = match (registry.upstreams.newest_image(registry, repository, tag).await?, upstream.cool_down) {
-        (Some((pending, true)), _) => Some(pending),
-        _ if registry.fetching_node(repository)?.is_none()
-            || registry.ignores_upstream(repository, tag)? =>
-        {
-            None
-        }
-        (_, Some(cool_down)) => {
-            registry.watch(repository, &reference)?.hold_of(cool_down).and_then(|hold| hold.served)
-        }
-        (_, None) => {
-            let asked = tokio::time::timeout(
-                UPSTREAM_TIMEOUT,
-                registry.look_up_upstream(repository, &upstream, &reference),
-            );
-            asked.await.ok().and_then(Result::ok).flatten()
-        }
-    };
-    let Some(next) = next else { return Ok(None) };
-    Ok(registry.stored_manifest(repository, &next)?.map(|_| next))
+/// Returns the images that clients get under a tag now or later, each with a description of its state.
+async fn images_of_tag(
+    control: &Control,
+    repository: &RepositoryId,
+    tag: &Tag,
+) -> Result<Vec<(Digest, String)>> {
+    let (reader, registry) = (control.metadata.read().await?, &control.registry);
+    let time = |ms: u64| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
+    let stored = state::tag::tag(&reader, repository, tag)?;
+    let mut images =
+        Vec::from_iter(stored.map(|tag| (tag.digest, format!("served since {}", time(tag.pushed_ms)))));
+    let Some(upstream) = registry.upstream_of(repository)? else { return Ok(images) };
+    if registry.ignores_upstream(repository, &upstream, tag)? {
+        return Ok(images);
+    }
+    if let Some(pending) = state::pending_tag::pending_tag(&reader, repository, tag)?
+        && let Some(manifest) = state::manifest::manifest(&reader, repository, &pending.digest)?
+    {
+        images.push((pending.digest, format!("arriving since {}", time(manifest.pushed_ms))));
+    }
+    let watch = registry.watch(repository, &Reference::Tag(tag.clone()))?;
+    if let Some(hold) = upstream.cool_down.and_then(|cool_down| watch.hold_of(cool_down)) {
+        images.extend(hold.served.map(|digest| (digest, "served at the next pull".to_owned())));
+        images.extend(
+            hold.waiting.iter().map(|one| (one.digest, format!("waiting since {}", time(one.first_ms)))),
+        );
+    }
+    let mut seen = BTreeSet::new();
+    images.retain(|(digest, _)| seen.insert(*digest));
+    Ok(images)
 }
 
 fn read_contents(control: &Control, digest: Digest) -> Result<Contents> {

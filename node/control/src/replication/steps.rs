@@ -116,7 +116,9 @@ impl<A: Admission> Replication<'_, A> {
                 "the policy of the target registry does not allow the replication".to_owned(),
             ))
         } else {
-            let copied = match images::complete_for_job(self.registry, repository, digest).await {
+            let copied = match images::complete(self.registry, repository, digest, images::Completion::Job)
+                .await
+            {
                 Ok(image) => self.copy_admitted(repository, image, tags, target_repository, ticket).await,
                 Err(ImageError::Upstream { source, .. }) => Ok(Err(ImageCopyError::Upstream(source))),
                 Err(ImageError::TooMany(refusal)) => Ok(Err(refusal.into())),

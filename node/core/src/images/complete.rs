@@ -12,7 +12,7 @@ use proto::image_manifests::{entry_digests, is_own_tag};
 use super::{ImageError, may_fetch};
 use crate::auth::actor::Actor;
 use crate::registry::Registry;
-use crate::registry::upstream::{CopyTurn, ImageLease, Requester};
+use crate::registry::upstream::{ImageLease, Requester};
 use crate::registry::{ManifestPut, RegistryError};
 
 /// Party that needs the image.
@@ -34,8 +34,7 @@ pub struct CompleteImage {
     pub lease: ImageLease,
 }
 
-/// Returns an image with everything that belongs to it. Hold a [`CopyTurn`], and retry if
-/// [`ImageError::is_crowded_out`]. Cancel safe.
+/// Returns an image with everything that belongs to it. Cancel safe.
 #[boxed]
 pub async fn complete(
     registry: &Registry,
@@ -77,22 +76,6 @@ pub async fn complete(
         tracing::warn!(%repository, %digest, ?left_out, "copying an image without the attachments that are not cached, or are recalled");
     }
     Ok(CompleteImage { whole, left_out, lease })
-}
-
-/// Calls [`complete`] for a replication or an export, if necessary again and alone.
-#[boxed]
-pub async fn complete_for_job(
-    registry: &Registry,
-    repository: &RepositoryId,
-    digest: Digest,
-) -> Result<CompleteImage, ImageError> {
-    let mut turn = CopyTurn::take(registry, repository).await?;
-    loop {
-        match complete(registry, repository, digest, Completion::Job).await {
-            Err(error) if error.is_crowded_out() && turn.retry_alone().await => {}
-            result => return result,
-        }
-    }
 }
 
 /// Whether a cache has brought the image, and has not fetched all its platforms and layers.

@@ -22,9 +22,7 @@ use proto::image_manifests::TooManyManifests;
 use proto::upstream::Upstream;
 
 pub use self::change::{Deletion, delete, put, sparse_warning};
-pub use self::complete::{
-    CompleteImage, Completion, complete, complete_cached, complete_for_job, complete_for_push,
-};
+pub use self::complete::{CompleteImage, Completion, complete, complete_cached, complete_for_push};
 pub(crate) use self::pull::Pull;
 pub use self::pull::Purpose;
 pub(crate) use self::read::read;
@@ -34,6 +32,7 @@ pub(crate) use self::repeat::EarlierRead;
 use crate::auth::actor::{AccessError, Actor};
 use crate::authority::edge::CutOff;
 use crate::registry::gate::GateDecision;
+pub(crate) use crate::registry::upstream::Fetcher;
 use crate::registry::upstream::UpstreamError;
 use crate::registry::{Registry, RegistryError};
 
@@ -75,15 +74,6 @@ impl ImageError {
     pub(crate) fn of_upstream(upstream: &Upstream) -> impl Fn(Arc<UpstreamError>) -> Self {
         let has_login = upstream.credential.is_some();
         move |source| Self::Upstream { source, has_login }
-    }
-
-    /// Whether a copy from a cache may succeed if it runs alone: it has found no room, or has lost its source.
-    pub fn is_crowded_out(&self) -> bool {
-        self.lacks_room() || matches!(self, Self::NotFound)
-    }
-
-    pub(crate) fn lacks_room(&self) -> bool {
-        matches!(self, Self::Upstream { source, .. } if source.lacks_room())
     }
 }
 
@@ -153,29 +143,19 @@ pub fn may_fetch(actor: &Actor, repository: &RepositoryId, upstream: &Upstream) 
         || actor.without_scope().may(PolicyAction::ImportUpstreamImage, repository)?)
 }
 
-/// Node that asks upstream for a request.
-pub(crate) enum Fetcher {
-    ThisNode,
-    Other(NodeId),
-    /// Cached content is served without asking upstream.
-    Nobody,
-}
-
 /// Chooses the node that asks upstream. An edge cannot do so for its clients.
 pub(crate) fn fetcher(
     registry: &Registry,
     repository: &RepositoryId,
     route: Route,
-    is_cached: bool,
-) -> Result<Fetcher, ImageError> {
+) -> Result<Fetcher, RegistryError> {
     Ok(match route {
         Route::Here => Fetcher::ThisNode,
-        Route::Cached => Fetcher::Nobody,
+        Route::Cached => Fetcher::Failed,
         Route::Anywhere => match registry.fetching_node(repository)? {
             Some(node) => Fetcher::Other(node),
             None if registry.edge.is_none() => Fetcher::ThisNode,
-            None if is_cached => Fetcher::Nobody,
-            None => return Err(CutOff.into()),
+            None => Fetcher::CutOff,
         },
     })
 }

@@ -15,15 +15,13 @@ use super::{
     Answer, Checked, Fetcher, Forward, ImageError, Intent, Pull, Purpose, Route, fetcher, may_fetch,
 };
 use crate::auth::actor::{AccessError, Actor};
+use crate::authority::edge::CutOff;
 use crate::registry::gate::GateDecision;
-use crate::registry::upstream::{CachedContent, Freshness, ReadOptions, Resolved};
+use crate::registry::upstream::{Freshness, ReadOptions, Reading, revalidate};
 use crate::registry::{FoundManifest, Registry};
 
 /// Time after which upstream is asked again for missing signatures. An image is often signed shortly after its push.
 const MISSING_SIGNATURES_TTL: Duration = Duration::from_secs(30);
-
-/// Number of times that one read fetches an image which is evicted at once.
-const MAX_FETCHES: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
@@ -69,8 +67,10 @@ pub(crate) async fn read(
         |upstream: &Upstream| read.purpose.asks_upstream() && (upstream.import.is_some() || !precedes_push);
     match registry.upstream_of(repository)?.filter(asks) {
         // Boxed, so that its memory is not part of every read.
-        Some(upstream) => Box::pin(reader.read_under_quota(&upstream, reference)).await,
-        None => {
+        Some(upstream) if registry.queued_push(repository, reference)?.is_none() => {
+            Box::pin(reader.read_through(&upstream, reference)).await
+        }
+        _ => {
             let (manifest, content) = reader.find(reference).await?;
             if precedes_push && !Box::pin(reader.may_be_skipped(reference, manifest.digest)).await? {
                 return Err(ImageError::NotFound);
@@ -141,31 +141,6 @@ impl Reader<'_> {
         Ok(!self.read.needs_content && Intent::of(self.actor, self.repository)? == Intent::Push)
     }
 
-    /// Under a small quota, other fetches can take the room of the image, or evict it before it is read.
-    async fn read_under_quota(
-        &self,
-        upstream: &Upstream,
-        reference: &Reference,
-    ) -> Result<Answer<ReadImage>, ImageError> {
-        let read = || {
-            self.registry
-                .upstreams
-                .with_room(|| self.read_through(upstream, reference), ImageError::lacks_room)
-        };
-        let mut attempts = if upstream.import.is_none() { MAX_FETCHES } else { 1 };
-        loop {
-            attempts -= 1;
-            match read().await {
-                Err(ImageError::NotFound) if attempts > 0 => {}
-                // The check before a push must not fail. The push itself gets the quota's message.
-                Err(error) if error.lacks_room() && self.may_precede_push()? => {
-                    return Err(ImageError::NotFound);
-                }
-                result => return result,
-            }
-        }
-    }
-
     async fn read_through(
         &self,
         upstream: &Upstream,
@@ -173,39 +148,31 @@ impl Reader<'_> {
     ) -> Result<Answer<ReadImage>, ImageError> {
         let Self { registry, actor, repository, read } = *self;
         let (cache, may_fetch) = (&registry.upstreams, may_fetch(actor, repository, upstream)?);
-        let options = ReadOptions { wants_newest: read.wants_newest, needs_layers: read.needs_content };
-        let (mut resolved, mut fetches) =
-            (Resolved { reference: reference.clone(), freshness: Freshness::Current }, false);
-        if let Some(mut cached) =
-            cache.cached_manifest(registry, repository, upstream, reference, options).await?
-        {
-            cached.may_precede_push = self.may_precede_push()?;
-            if !may_fetch && !cached.exists && !cached.may_precede_push {
+        let options = ReadOptions {
+            wants_newest: read.wants_newest,
+            needs_layers: read.needs_content,
+            may_precede_push: self.may_precede_push()?,
+        };
+        let fetcher = || match may_fetch {
+            true => fetcher(registry, repository, read.route).unwrap_or(Fetcher::Failed),
+            false => Fetcher::Denied,
+        };
+        let reading = cache.read(registry, repository, upstream, reference, options, &fetcher).await?;
+        let resolved = match reading.map_err(ImageError::of_upstream(upstream))? {
+            Reading::Served(resolved) => resolved,
+            Reading::Forward { node, is_cached } => {
+                return Ok(Answer::Forward(Forward { node, is_cached, checks: Checked::Content }));
+            }
+            Reading::NotFetched(Fetcher::Denied) if !options.may_precede_push => {
                 return Err(ImageError::MayNotFetch);
             }
-            match may_fetch.then(|| fetcher(registry, repository, read.route, cached.exists)).transpose()? {
-                None => {}
-                Some(Fetcher::Nobody) => resolved.freshness = cached.freshness(),
-                Some(Fetcher::Other(node)) => {
-                    let (is_cached, checks) = (cached.exists, Checked::Content);
-                    return Ok(Answer::Forward(Forward { node, is_cached, checks }));
-                }
-                Some(Fetcher::ThisNode) => {
-                    resolved = cache
-                        .resolve(registry, repository, upstream, reference, cached)
-                        .await
-                        .map_err(ImageError::of_upstream(upstream))?;
-                    // A copy fetches the layers itself, under its lease.
-                    fetches = resolved.freshness == Freshness::Current && read.purpose != Purpose::Copy;
-                }
-            }
-        }
-        let (manifest, content) = self.find(&resolved.reference).await?;
-        let digest = manifest.digest;
+            Reading::NotFetched(Fetcher::CutOff) => return Err(CutOff.into()),
+            Reading::NotFetched(_) => return Err(ImageError::NotFound),
+        };
+        let digest = resolved.manifest.as_ref().ok_or(ImageError::NotFound)?.0.digest;
         self.pull(reference).refuse_recalled(&digest)?;
-        if may_fetch && let Some(cached) = self.missing_signatures(&digest).await? {
-            match fetcher(registry, repository, read.route, true)? {
-                Fetcher::Nobody => {}
+        if may_fetch && self.lacks_signatures(upstream, &digest).await? {
+            match fetcher() {
                 Fetcher::Other(node) => {
                     return Ok(Answer::Forward(Forward {
                         node,
@@ -215,41 +182,36 @@ impl Reader<'_> {
                 }
                 // Without an answer, the gate decides with the stored signatures.
                 Fetcher::ThisNode => {
-                    _ = cache
-                        .revalidate(
-                            repository,
-                            upstream,
-                            cached,
-                            registry.fetch_signatures(repository, upstream, &digest),
-                        )
+                    _ = revalidate(repository, None, registry.fetch_signatures(repository, upstream, &digest))
                         .await
                 }
+                Fetcher::Failed | Fetcher::CutOff | Fetcher::Denied => {}
             }
         }
         let admitted = self.pull(reference).admit(&digest).await;
-        // An image that is refused because it has no scan is scanned once its layers are here.
-        if (fetches && read.needs_content)
-            || (admitted.is_err() && (fetches || (may_fetch && read.purpose == Purpose::Copy)))
+        // An image that is refused because it has no scan is scanned once its layers are here. A copy that may go on fetches
+        // them itself, under its lease.
+        if resolved.fetches_rest
+            && (admitted.is_err() || (read.needs_content && read.purpose != Purpose::Copy))
         {
-            cache.fetch_missing_layers(registry, repository, upstream, digest);
+            cache.fetch_rest(registry, repository, upstream, reference, &resolved);
         }
-        let (freshness, is_new) =
-            (resolved.freshness, registry.is_served_as_new(repository, upstream, reference)?);
+        let ((manifest, content), freshness) =
+            (resolved.manifest.ok_or(ImageError::NotFound)?, resolved.freshness);
+        let is_new = registry.is_served_as_new(repository, upstream, reference)?;
         Ok(Answer::Here(ReadImage { manifest, content, freshness, violation: admitted?, is_new }))
     }
 
-    /// Returns what is known of the signatures of a cached image, if upstream has to be asked because the gate would
-    /// refuse the image without more of them.
-    async fn missing_signatures(&self, digest: &Digest) -> Result<Option<CachedContent>, ImageError> {
+    /// Whether upstream has to be asked, because the gate would refuse a cached image without more signatures.
+    async fn lacks_signatures(&self, upstream: &Upstream, digest: &Digest) -> Result<bool, ImageError> {
         let Self { registry, repository, .. } = *self;
-        let decision = registry.check_image(repository, digest).await?;
-        let age = registry.upstreams.age(repository, &Reference::Digest(*digest)).map(|(age, _)| age);
-        // Signatures may be pushed after their image, so they are checked more often than tags.
-        let is_fresh = age.is_some_and(|age| age < MISSING_SIGNATURES_TTL);
-        let is_needed = !is_fresh
-            && decision.is_some_and(|decision| decision.lacks_signatures())
-            && registry.upstream_of_image(repository, digest)?.is_some();
-        Ok(is_needed.then_some(CachedContent { exists: true, is_fresh, age, may_precede_push: false }))
+        let age = || registry.upstreams.referrers_age(repository, upstream, *digest, registry.clock.now_ms());
+        Ok(
+            registry.check_image(repository, digest).await?.is_some_and(|decision| decision.lacks_signatures())
+            // Signatures may be pushed after their image, so they are checked more often than tags.
+            && age().is_none_or(|(age, _)| age >= MISSING_SIGNATURES_TTL)
+            && registry.upstream_of_image(repository, digest)?.is_some(),
+        )
     }
 
     fn pull<'a>(&'a self, reference: &'a Reference) -> Pull<'a> {

@@ -3,11 +3,11 @@
 use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
-use proto::name::Reference;
 
 use super::{Answer, Checked, Fetcher, Forward, ImageError, Route, fetcher, may_fetch};
 use crate::auth::actor::Actor;
-use crate::registry::upstream::{CachedContent, Freshness, Withdrawals};
+use crate::authority::edge::CutOff;
+use crate::registry::upstream::{Freshness, Withdrawals, revalidate};
 use crate::registry::{ReferrerRow, Registry};
 
 /// Size of a page, in bytes. It is large, because some clients read only the first page.
@@ -42,37 +42,25 @@ pub async fn referrers(
 ) -> Result<Answer<ReferrerList>, ImageError> {
     let ReferrerQuery { subject, artifact_type, after, wants_newest, route } = query;
     let (cache, mut freshness) = (&registry.upstreams, Freshness::Current);
-    let (age, is_valid) = cache.age(repository, &Reference::Digest(subject)).unzip();
-    if (wants_newest || is_valid != Some(true))
-        && let Some(upstream) = registry.upstream_of_image(repository, &subject)?
+    if let Some(upstream) = registry.upstream_of_image(repository, &subject)?
+        && let (age, is_valid) =
+            cache.referrers_age(repository, &upstream, subject, registry.clock.now_ms()).unzip()
+        && (wants_newest || is_valid != Some(true))
         && may_fetch(actor, repository, &upstream)?
     {
-        let exists =
+        let is_cached =
             age.is_some() || !registry.referrers(repository, &subject, None, None, 1).await?.0.is_empty();
-        let cached = CachedContent { exists, is_fresh: false, age, may_precede_push: false };
-        freshness = match fetcher(registry, repository, route, exists)? {
-            Fetcher::Nobody => cached.freshness(),
+        let refresh =
+            || cache.refresh_referrers(registry, repository, &upstream, subject, Withdrawals::UnlessGated);
+        match fetcher(registry, repository, route)? {
+            Fetcher::ThisNode if is_cached => freshness = revalidate(repository, age, refresh()).await,
+            Fetcher::ThisNode => refresh().await.map_err(ImageError::of_upstream(&upstream))?,
             Fetcher::Other(node) => {
-                return Ok(Answer::Forward(Forward {
-                    node,
-                    is_cached: exists,
-                    checks: Checked::Referrers(subject),
-                }));
+                return Ok(Answer::Forward(Forward { node, is_cached, checks: Checked::Referrers(subject) }));
             }
-            Fetcher::ThisNode => {
-                let refresh = cache.refresh_referrers(
-                    registry,
-                    repository,
-                    &upstream,
-                    subject,
-                    Withdrawals::UnlessGated,
-                );
-                cache
-                    .revalidate(repository, &upstream, cached, refresh)
-                    .await
-                    .map_err(ImageError::of_upstream(&upstream))?
-            }
-        };
+            Fetcher::CutOff if !is_cached => return Err(CutOff.into()),
+            Fetcher::CutOff | Fetcher::Failed | Fetcher::Denied => freshness = Freshness::Stale(age),
+        }
     }
     let (rows, next) = registry.referrers(repository, &subject, artifact_type, after, MAX_PAGE_SIZE).await?;
     Ok(Answer::Here(ReferrerList { rows, next, freshness }))

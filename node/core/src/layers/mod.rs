@@ -1,10 +1,10 @@
 //! The ways to open a layer for a caller and to upload one, for every API. Like [`crate::images`], they choose
 //! between the cluster, an upstream registry and the outbox of an edge. The API has authorized the caller.
 
+mod fallback;
 mod upload;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use blobs::BlobCopy;
 
@@ -15,18 +15,16 @@ use proto::digest::Digest;
 
 use proto::upstream::Upstream;
 
+pub use self::fallback::{Failure, Fallbacks, fallbacks};
 pub use self::upload::{
     append, check_start, commit, commit_again, find_ecr_upload, is_safely_stored, room, start_ecr_upload,
     was_committed, was_completed,
 };
 use crate::auth::actor::Actor;
+use crate::authority::edge::CutOff;
 use crate::images::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
 use crate::registry::Registry;
 use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport, PassedLayer};
-use crate::telemetry::log::error_chain;
-
-/// Time limit for the response of upstream in [`pass_on_instead`].
-const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -82,11 +80,8 @@ pub async fn open(
     // Clients that push send a missing blob themselves, so it is not fetched from upstream for them.
     if found.is_none() && !pushes && open.purpose != Purpose::Download {
         if let Some(upstream) = registry.upstream_of(repository)?
-            && let Some(answer) = Box::pin(registry.upstreams.with_room(
-                || fetch(registry, actor, (repository, &upstream), digest, open),
-                ImageError::lacks_room,
-            ))
-            .await?
+            && let Some(answer) =
+                Box::pin(fetch(registry, actor, (repository, &upstream), digest, open)).await?
         {
             return Ok(answer);
         }
@@ -101,14 +96,9 @@ pub async fn open(
         match Box::pin(fetch(registry, actor, (repository, &upstream), digest, open)).await {
             Ok(Some(answer)) => return Ok(answer),
             Ok(None) => {}
-            Err(error) => log_failed_fallback(&digest, &error),
+            Err(error) => fallback::log_failure(&digest, &error),
         }
         (copy, record) = registry.find_blob(repository, &digest).await?.ok_or(ImageError::NotFound)?;
-    }
-    // A cache stores a tag after its last layer. A pull that comes in between must not end before the tag exists.
-    if !is_check && let Some(import) = registry.upstreams.finishing_import(repository, digest) {
-        // The layer is stored, however the fetch ends.
-        _ = import.done().await;
     }
     // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked for
     // callers that may push, and after damage was found.
@@ -121,33 +111,6 @@ pub async fn open(
         return Err(ImageError::NotFound);
     }
     Ok(Answer::Here(Layer::Stored(copy, record)))
-}
-
-/// Returns a cached layer from upstream, after the cluster's bucket has not given it. `None`: that fails too.
-#[boxed]
-pub async fn pass_on_instead(
-    registry: &Registry,
-    actor: &Actor,
-    repository: &RepositoryId,
-    digest: Digest,
-) -> Option<PassedLayer> {
-    let upstream = registry.upstream_of(repository).ok()??;
-    if registry.edge.is_some() || !may_fetch(actor, repository, &upstream).ok()? {
-        return None;
-    }
-    // The client has already waited for the bucket.
-    let passed = registry.upstreams.pass_on(registry, repository, &upstream, digest);
-    match tokio::time::timeout(FALLBACK_TIMEOUT, passed).await {
-        Ok(Ok(layer)) => return Some(layer),
-        Ok(Err(error)) => log_failed_fallback(&digest, &error),
-        Err(error) => log_failed_fallback(&digest, &error),
-    }
-    None
-}
-
-/// The client gets the bucket's error, so only the log has this one.
-fn log_failed_fallback(digest: &Digest, error: &dyn std::error::Error) {
-    tracing::warn!(%digest, reason = %error_chain(error), "neither the bucket nor upstream gives a cached layer");
 }
 
 fn refuse_recalled(
@@ -184,9 +147,10 @@ async fn fetch(
     // During a move, each full node fetches for its own clients. A forwarded layer would break off if the other node
     // fails, and unlike a public registry, the source does not count downloads.
     let route = if upstream.import.is_some() && registry.edge.is_none() { Route::Here } else { open.route };
-    match fetcher(registry, repository, route, false)? {
+    match fetcher(registry, repository, route)? {
         Fetcher::ThisNode => {}
-        Fetcher::Nobody => return Ok(None),
+        Fetcher::Failed | Fetcher::Denied => return Ok(None),
+        Fetcher::CutOff => return Err(CutOff.into()),
         Fetcher::Other(node) => {
             return Ok(Some(Answer::Forward(Forward { node, is_cached: false, checks: Checked::Content })));
         }

@@ -8,7 +8,9 @@ use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Author, Command, Condition, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Source, StorageClass};
-use cluster_core::state::image::{Arriving, Extent, MAX_LEASE_MS, gaps, trashed_manifest, whole};
+use cluster_core::state::image::{
+    Arriving, Extent, MAX_LEASE_MS, PUSH_HOLDER, gaps, trashed_manifest, whole,
+};
 use cluster_core::{format_level, state};
 use futures::future::try_join_all;
 use macros::boxed;
@@ -28,8 +30,6 @@ const MAX_ATTEMPTS: usize = 5;
 const MAX_DEPTH: usize = 32;
 /// Number of manifests that are restored in parallel. Each may have 4 MiB.
 const MAX_CONCURRENT_RESTORES: usize = 8;
-/// All pushes share one lease. Copies choose a random holder.
-const PUSH_HOLDER: u64 = 0;
 /// Minimum time between two renewals of that lease.
 const RENEWAL_INTERVAL_MS: u64 = 5 * 60 * 1000;
 /// A check for a manifest is answered also without a quorum.

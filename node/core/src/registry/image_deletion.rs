@@ -11,7 +11,7 @@ use cluster_core::command::{Author, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Cause;
 use cluster_core::state;
-use cluster_core::state::image::{Extent, KeepReason, keep_reasons, whole};
+use cluster_core::state::image::{KeepReason, keep_reasons};
 use futures::future::try_join_all;
 use macros::boxed;
 use proto::digest::Digest;
@@ -49,21 +49,13 @@ impl ImageDeletion {
             Reference::Digest(digest) => Some(*digest),
             Reference::Tag(tag) => state::tag::tag(reader, repository, tag)?.map(|record| record.digest),
         };
-        let found = digest.map(|digest| state::image::image(reader, repository, &digest)).transpose()?;
-        let Some((digest, found)) = digest.zip(found.flatten()) else {
+        let found =
+            digest.map(|digest| state::manifest::manifest(reader, repository, &digest)).transpose()?;
+        let Some(digest) = digest.filter(|_| found.flatten().is_some()) else {
             return Ok(Err(DeletionRefusal::NotFound));
         };
-        let planned = |digest: Digest| -> Result<Planned> {
-            Ok(Planned {
-                tags: Some(state::tag::tags_of_manifest(reader, repository, &digest)?),
-                ..digest.into()
-            })
-        };
-        let (mut first, settings) = (planned(digest)?, keep_settings(reader, repository)?);
-        if cause == Cause::Eviction {
-            let last_use_ms = state::image::last_use_ms(reader, repository, &found)?;
-            first.idle_since_ms = Some(last_use_ms.max(found.state.untagged_ms.unwrap_or(0)));
-        }
+        let (first, settings) =
+            (Planned::with_tags(reader, repository, digest)?, keep_settings(reader, repository)?);
         let (tags, repository) = (first.tags.clone().unwrap_or_default(), repository.clone());
         let mut command =
             RemoveImage { repository, cause, removal, image: Some(first), parts: Vec::new(), settings };
@@ -78,8 +70,7 @@ impl ImageDeletion {
         if let Some(reason) = reasons.into_iter().next() {
             return Ok(Err(DeletionRefusal::Kept(reason)));
         }
-        let manifests = whole(reader, &command.repository, &digest, Extent::Delete)?.unwrap_or_default();
-        command.parts = manifests.digests().rev().skip(1).map(planned).collect::<Result<_>>()?;
+        command.parts = Planned::parts_of(reader, &command.repository, &digest)?;
         Ok(Ok(Self { digest, removed_tags: tags, remaining_tags: Vec::new(), command }))
     }
 

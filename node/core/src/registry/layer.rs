@@ -4,13 +4,15 @@ use std::time::{Duration, Instant};
 
 use blobs::{BlobCopy, BlobError, Upload};
 use cluster::ProposeError;
-use cluster_core::command::image::{ImageCommand, PushRules};
+use cluster_core::command::image::{ImageCommand, ImageRefusal, PushRules};
 use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Receipt, Response};
 use cluster_core::durability::{COPIES_AT_PUSH, CopyCount};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Copies, NodeState};
 use cluster_core::state;
 use cluster_core::state::copies::{count_copies, has_too_few};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::settings::Quota;
@@ -32,6 +34,8 @@ const FETCHED_COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 const PUSHED_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts to commit a layer.
 const COMMIT_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+type ProposeCommit<'a> = dyn Fn(CommitBlob) -> BoxFuture<'a, Result<Response>> + Sync + 'a;
 
 /// Returns how long the commit of a layer is retried after this error.
 fn retry_time(error: &RegistryError, rules: PushRules) -> Duration {
@@ -81,6 +85,30 @@ impl Registry {
         rules: PushRules,
         by: &Author,
     ) -> Result<()> {
+        self.finish_upload_by(repository, upload, digest, rules, &|commit| {
+            self.propose_commit(commit, rules, by).boxed()
+        })
+        .await
+    }
+
+    async fn propose_commit(&self, commit: CommitBlob, rules: PushRules, by: &Author) -> Result<Response> {
+        let (repository, command) =
+            (commit.repository.clone(), Command::from(ImageCommand::CommitBlob(commit)));
+        match rules {
+            PushRules::Oci => self.propose_push(&repository, command, by).await,
+            PushRules::Ecr | PushRules::Upstream | PushRules::Trash => Ok(self.propose(command).await?),
+        }
+    }
+
+    /// Like [`Self::finish_upload`], for a caller that has its own way to propose the commit.
+    pub(super) async fn finish_upload_by(
+        &self,
+        repository: &RepositoryId,
+        upload: &Upload,
+        digest: Digest,
+        rules: PushRules,
+        propose: &ProposeCommit<'_>,
+    ) -> Result<()> {
         // An upload that is too large for a layer is cancelled.
         self.room_in_layer(repository, upload.offset(), None).inspect_err(|_| upload.cancel())?;
         let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
@@ -92,13 +120,13 @@ impl Registry {
             }
         })?;
         let mut committed =
-            with_retries(rules, || self.commit(repository, &copy, staging_deadline_ms, rules, by)).await;
+            with_retries(rules, || self.commit(repository, &copy, staging_deadline_ms, propose)).await;
         // The log time jumps when the leader's clock is set, or its machine wakes up.
         if matches!(committed, Err(RegistryError::StagingExpired)) {
             // The old generation keeps its deadline, so that no parallel request can commit it any more.
             let deadline_ms;
             (copy, deadline_ms) = self.stage_again(&copy).await?;
-            committed = with_retries(rules, || self.commit(repository, &copy, deadline_ms, rules, by)).await;
+            committed = with_retries(rules, || self.commit(repository, &copy, deadline_ms, propose)).await;
         }
         let generation = committed?;
         self.staging.end(copy.generation);
@@ -146,8 +174,7 @@ impl Registry {
         repository: &RepositoryId,
         copy: &BlobCopy,
         staging_deadline_ms: u64,
-        rules: PushRules,
-        by: &Author,
+        propose: &ProposeCommit<'_>,
     ) -> Result<UploadId> {
         let digest = copy.digest;
         let record = state::blob::blob(&self.metadata.read_local()?, &digest)?;
@@ -157,7 +184,7 @@ impl Registry {
             // `Some`: this upload was committed, but the response was lost. The state checks the receipts again.
             _ => self.copies.collect_receipts(copy, staging_deadline_ms).await,
         };
-        let command = Command::from(ImageCommand::CommitBlob(CommitBlob {
+        let commit = CommitBlob {
             repository: repository.clone(),
             digest,
             size: copy.size,
@@ -167,16 +194,15 @@ impl Registry {
             copies,
             required_copies: COPIES_AT_PUSH,
             required_zones: COPIES_AT_PUSH,
-        }));
-        let response = match rules {
-            PushRules::Oci => self.propose_push(repository, command, by).await?,
-            PushRules::Ecr | PushRules::Upstream | PushRules::Trash => self.propose(command).await?,
         };
-        match response {
+        match propose(commit).await? {
             Response::BlobLinked { generation } => Ok(generation),
             Response::StagingExpired => Err(RegistryError::StagingExpired),
             Response::TooFewCopies { copies, zones } => Err(RegistryError::TooFewCopies { copies, zones }),
             Response::RepositoryRefused(refusal) => Err(self.creation_error(repository, refusal)),
+            Response::ImageRefused(ImageRefusal::OverQuota(quota)) => {
+                Err(RegistryError::OverQuota(self.exceeded_quota(repository, quota, None)?))
+            }
             Response::InvalidReceipts(_) => Err(RegistryError::TooFewCopies { copies: 0, zones: 0 }),
             _ => Err(RegistryError::Unexpected),
         }
@@ -216,7 +242,8 @@ impl Registry {
         if found.is_none()
             && let Some(staging_deadline_ms) = self.staging.get(staged.generation)
         {
-            self.commit(repository, staged, staging_deadline_ms, rules, by).await?;
+            let propose = |commit| self.propose_commit(commit, rules, by).boxed();
+            self.commit(repository, staged, staging_deadline_ms, &propose).await?;
             self.staging.end(staged.generation);
             found = self.find_blob(repository, &staged.digest).await?;
         }

@@ -68,6 +68,21 @@ impl Registry {
         self.read_by_reference(reference, read).await
     }
 
+    /// Returns a state that is recent enough to look up a manifest, as [`Self::find_manifest`] does.
+    pub(super) async fn state_for(
+        &self,
+        repository: &RepositoryId,
+        reference: &Reference,
+    ) -> Result<StateReader> {
+        let Reference::Digest(digest) = reference else { return Ok(self.state_for_names().await?) };
+        let local = self.metadata.read_local()?;
+        if state::image::is_active(&local, repository, digest)? {
+            return Ok(local);
+        }
+        drop(local);
+        Ok(self.metadata.read().await?)
+    }
+
     async fn read_by_reference<T>(
         &self,
         reference: &Reference,
@@ -230,7 +245,7 @@ fn estimated_size((_, row): &ReferrerRow) -> usize {
 }
 
 /// Finds a manifest. Archived images are not found until they are restored.
-fn find_in(
+pub(super) fn find_in(
     reader: &StateReader,
     repository: &RepositoryId,
     reference: &Reference,

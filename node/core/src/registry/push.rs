@@ -233,14 +233,14 @@ impl Registry {
     }
 
     /// Converts the response to the push of the image `digest`.
-    fn put_result(
+    pub(super) fn put_result(
         &self,
         repository: &RepositoryId,
         digest: &Digest,
         response: Response,
     ) -> RefusableResult<(), ManifestRefusal> {
         Ok(Err(match response {
-            Response::ManifestStored { .. } => return Ok(Ok(())),
+            Response::ManifestStored { .. } | Response::ImageChanged => return Ok(Ok(())),
             Response::MissingBlobs(digests) => ManifestRefusal::MissingBlobs(digests),
             Response::SizeMismatch(sizes) => ManifestRefusal::SizeMismatch(sizes),
             Response::ConditionFailed { current } => ManifestRefusal::ConditionFailed(current),

@@ -13,6 +13,7 @@ use cluster_core::command::Author;
 use cluster_core::command::image::PushRules;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use cluster_core::state::image::Addition;
 use futures::{Stream, StreamExt as _, stream};
 use macros::boxed;
 use proto::digest::{Algorithm, Digest};
@@ -130,7 +131,11 @@ impl Registry {
         let manifest = state::manifest::manifest(&self.metadata.read().await?, repository, subject)?;
         let manifest = manifest.ok_or(RegistryError::Unexpected)?;
         let subject = Descriptor { media_type: manifest.media_type, digest: *subject, size: manifest.size };
-        self.make_room_for_attachment(repository, subject.digest, bytes.len() as u64).await?;
+        self.make_room(
+            repository,
+            &Addition::Attachment { subject: subject.digest, size: bytes.len() as u64 },
+        )
+        .await?;
         let layer = self.store(repository, media_type, bytes, by).await?;
         let config = self.store(repository, EMPTY_CONFIG_TYPE, Bytes::from_static(b"{}"), by).await?;
         let content = artifact_manifest(media_type, &config, &layer, Some(&subject), annotation);

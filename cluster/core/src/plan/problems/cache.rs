@@ -1,4 +1,4 @@
-//! Caches that have stopped following the deletions of upstream, or that have no room.
+//! Caches that have stopped following the deletions of upstream, that have no room, or whose tags do not move.
 
 use proto::cool_down::MAX_DAILY_DELETIONS;
 
@@ -36,5 +36,21 @@ pub(super) fn full(nodes: &[ObservedNode]) -> Option<Problem> {
         effect: "The cache stores no new images, so their pulls fail or depend on upstream.".to_owned(),
         remedy: "Delete images that must stay no longer, or raise the quota:".to_owned(),
         command: "shoal quota list".to_owned(),
+    })
+}
+
+pub(super) fn stuck_tags(nodes: &[ObservedNode]) -> Option<Problem> {
+    let tags = nodes.iter().map(|node| &node.report.stuck_tags).find(|tags| !tags.is_empty())?;
+    let (registry, first) = tags.first()?;
+    let names = Vec::from_iter(tags.iter().map(|(_, image)| image.as_str())).join(", ");
+    Some(Problem {
+        kind: ProblemKind::CoolDownStuck,
+        subject: None,
+        since_ms: None,
+        summary: format!("upstream withdraws each image before its cool-down ends, for tags such as {names}"),
+        effect: "Clients get an old image, without later fixes.".to_owned(),
+        remedy: "Make the cool-down shorter than the time between two builds, or take the newest image now:"
+            .to_owned(),
+        command: format!("shoal cache refresh {first} --skip-cool-down --reason stuck --registry {registry}"),
     })
 }

@@ -39,6 +39,7 @@ pub enum ProblemKind {
     IncompleteReplication,
     CacheDeletionsStopped,
     CacheFull,
+    CoolDownStuck,
     RobotExpires,
     PasswordExpires,
     GateWithoutData,
@@ -50,7 +51,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -82,6 +83,7 @@ impl ProblemKind {
         Self::IncompleteReplication,
         Self::CacheDeletionsStopped,
         Self::CacheFull,
+        Self::CoolDownStuck,
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
@@ -140,6 +142,7 @@ impl ProblemKind {
             Self::IncompleteReplication => "incomplete-replication",
             Self::CacheDeletionsStopped => "cache-deletions-stopped",
             Self::CacheFull => "cache-full",
+            Self::CoolDownStuck => "cool-down-stuck",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",

@@ -6,7 +6,7 @@ use proto::name::Tag;
 use super::super::manifest::manifest;
 use super::super::page::delete_rows;
 use super::super::records::{ApplyContext, StateResult};
-use super::super::{link, tag};
+use super::super::{link, pending_tag, tag};
 use super::protection::is_protected;
 use super::relations::blocking_indexes;
 use super::{count, last_use, rows, scan};
@@ -127,6 +127,9 @@ pub(in crate::state) fn delete_manifest<V: ViewMut>(
     };
     for name in tag::tags_of_manifest(view, id, digest)? {
         tag::delete(view, id, &name)?;
+    }
+    for name in pending_tag::of_manifest(view, id, digest)? {
+        pending_tag::delete(view, id, &name)?;
     }
     for blob in &record.blobs {
         link::unreference(view, id, blob)?;

@@ -11,6 +11,8 @@ use crate::state::records::{ApplyContext, StateResult, read, write};
 use crate::view::{View, ViewMut};
 
 pub const MAX_LEASE_MS: u64 = 60 * 60 * 1000;
+/// All pushes share one lease. Copies choose a random holder.
+pub const PUSH_HOLDER: u64 = 0;
 
 /// Also deletes the image's leases that have ended. The last ones go with the image.
 pub(in crate::state) fn set<V: ViewMut>(
@@ -57,4 +59,14 @@ pub(super) fn is_leased<V: View>(
     now_ms: u64,
 ) -> StateResult<bool, V> {
     Ok(leases(view, id, digest)?.iter().any(|(_, until_ms)| *until_ms > now_ms))
+}
+
+/// Whether the image is leased, but only by copies. After a push it would stay for good.
+pub(super) fn is_leased_by_copies<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+    now_ms: u64,
+) -> StateResult<bool, V> {
+    Ok(is_leased(view, id, digest, now_ms)? && lease_end_ms(view, id, digest, PUSH_HOLDER)? <= now_ms)
 }

@@ -32,6 +32,11 @@ pub fn is_archived<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> Sta
     Ok(state(view, id, digest)?.class == StorageClass::Archived)
 }
 
+/// Whether the image exists, and is not archived.
+pub fn is_active<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<bool, V> {
+    Ok(image(view, id, digest)?.is_some_and(|image| image.state.class == StorageClass::Active))
+}
+
 pub(super) fn state<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<ImageState, V> {
     let record: Option<ImageRecord> = read(view, &key::image(id, digest))?;
     Ok(record.map(|record| record.state).unwrap_or_default())

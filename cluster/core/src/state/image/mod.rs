@@ -6,6 +6,7 @@
 //! Referrers stay when their subject is deleted. The job of the lifecycle policy deletes them.
 
 mod arrival;
+mod complete;
 mod count;
 pub(super) mod delete;
 pub(super) mod delete_or_archive;
@@ -21,6 +22,7 @@ pub(super) mod put;
 mod relations;
 pub(super) mod removal;
 pub(super) mod replica;
+mod room;
 mod rows;
 pub(super) mod scan;
 pub(super) mod source;
@@ -41,15 +43,16 @@ use crate::record::ImageState;
 use crate::view::{View, ViewMut};
 
 pub use arrival::{Arriving, Gaps, gaps};
+pub use complete::{can_be_pulled, complete_despite_records, has_arrived, missing_layers, parsed};
 pub use count::whole_images;
 pub use keeping::{KeepReason, Threat, keep_reasons};
 pub use last_use::last_use_ms;
-pub use lease::{MAX_LEASE_MS, lease_end_ms};
+pub use lease::{MAX_LEASE_MS, PUSH_HOLDER, lease_end_ms};
 pub use list::{
     ImageCursor, ImageEntry, ImagePage, ListedImage, NameCursor, NamePage, UpstreamImage, images, names,
     newest_cursors, newest_images, upstream_images,
 };
-pub use lookup::{Image, image, is_archived, size};
+pub use lookup::{Image, image, is_active, is_archived, size};
 pub use protection::has_protected;
 pub use relations::{
     ParentIndexes, Relations, attached_tags, is_list, is_merged, is_typed, relations, relations_of, role,
@@ -57,6 +60,7 @@ pub use relations::{
 };
 pub use removal::Target;
 pub use replica::replicas;
+pub use room::{Addition, Trial, Verdict};
 pub use rows::manifests_containing;
 pub use scan::{frequency, scan, scan_rules, scans, scans_where};
 pub use source::{CACHE_AUTHOR, OWN_AUTHOR, REPLICATION_AUTHOR, tag_source, tag_sources};

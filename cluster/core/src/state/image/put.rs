@@ -171,7 +171,9 @@ pub(super) fn put_manifest<V: ViewMut>(
     if repository::repository(view, &put.repository)?.is_none() {
         return Ok(Response::RepositoryRefused(RepositoryRefusal::NotFound));
     }
-    if let Some(quota) = count::exceeded_quota(view, &put)? {
+    if !context.has_room
+        && let Some(quota) = count::exceeded_quota(view, &put)?
+    {
         return Ok(Response::ImageRefused(ImageRefusal::OverQuota(quota)));
     }
     let TagCheck::Allowed(tag_bound) = tag_quota::check(view, &put, context.cluster_level)? else {
@@ -212,6 +214,19 @@ pub(super) fn put_manifest<V: ViewMut>(
     }
     update_rows(view, context, &put, &record, tag_bound)?;
     Ok(Response::ManifestStored { created, index: context.index })
+}
+
+/// Returns why the condition or the tags of a push would be refused.
+pub(in crate::state) fn check_tags<V: View>(
+    view: &V,
+    context: ApplyContext,
+    put: &PutManifest,
+) -> StateResult<Option<Response>, V> {
+    if let Some(refusal) = check_push(view, put, manifest(view, &put.repository, &put.digest)?.is_some())? {
+        return Ok(Some(refusal));
+    }
+    let is_over = matches!(tag_quota::check(view, put, context.cluster_level)?, TagCheck::OverQuota);
+    Ok(is_over.then_some(Response::ImageRefused(ImageRefusal::OverQuota(Quota::Tags))))
 }
 
 /// Makes all checks of a push, before anything is changed.

@@ -9,6 +9,7 @@ use super::keeping::{KeepReason, Threat, keep_reasons, part_reasons, tag_reasons
 use super::last_use::last_use_ms;
 use super::lookup::{Image, image, is_archived};
 use super::relations::subjects;
+use super::whole::{Extent, whole};
 use super::{delete, storage_class, trash};
 use crate::command::removal::{MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage};
 use crate::command::{ImageRefusal, Response};
@@ -16,7 +17,7 @@ use crate::key::RepositoryId;
 use crate::record::{Cause, StorageClass};
 use crate::state::document::settings_version;
 use crate::state::records::{ApplyContext, StateResult};
-use crate::state::tag;
+use crate::state::{pending_tag, tag};
 use crate::view::{View, ViewMut};
 
 /// What a command removes first.
@@ -30,6 +31,19 @@ pub enum Target {
 }
 
 type Judged<V> = StateResult<Result<Target, ImageRefusal>, V>;
+
+impl Planned {
+    /// Returns a manifest that stays if its tags change.
+    pub fn with_tags<V: View>(view: &V, id: &RepositoryId, digest: Digest) -> StateResult<Self, V> {
+        Ok(Self { tags: Some(tag::tags_of_manifest(view, id, &digest)?), ..digest.into() })
+    }
+
+    /// Returns what goes with an image, for [`RemoveImage::parts`].
+    pub fn parts_of<V: View>(view: &V, id: &RepositoryId, image: &Digest) -> StateResult<Vec<Self>, V> {
+        let manifests = whole(view, id, image, Extent::Delete)?.unwrap_or_default();
+        manifests.digests().rev().skip(1).map(|part| Self::with_tags(view, id, part)).collect()
+    }
+}
 
 impl RemoveImage {
     pub fn threat(&self) -> Threat<'_> {
@@ -143,7 +157,7 @@ pub(in crate::state) fn apply<V: ViewMut>(
     context: ApplyContext,
     command: &RemoveImage,
 ) -> StateResult<Response, V> {
-    let mut removed = Vec::new();
+    let (mut removed, mut parts) = (Vec::new(), command.parts.as_slice());
     match command.judge(view)? {
         Err(refusal) => return Ok(Response::ImageRefused(refusal)),
         Ok(Target::Tags(tags)) => {
@@ -151,15 +165,21 @@ pub(in crate::state) fn apply<V: ViewMut>(
                 delete::delete_tag(view, context, &command.repository, &name, None)?;
                 removed.push((digest, Some(name)));
             }
-            return Ok(Response::ImagesDeleted(removed));
+            parts = &[];
         }
         Ok(Target::Image(digest)) => removed = remove(view, context, command, &digest)?,
         Ok(Target::Nothing) => {}
     }
-    for part in command.parts.iter().take(MAX_REMOVED_MANIFESTS) {
+    for part in parts.iter().take(MAX_REMOVED_MANIFESTS) {
         if command.takes_part(view, part)? {
             removed.append(&mut remove(view, context, command, &part.digest)?);
         }
+    }
+    // An eviction may just make room for the image that the tag waits for.
+    for name in
+        removed.iter().filter_map(|(_, name)| name.as_ref()).filter(|_| command.cause != Cause::Eviction)
+    {
+        pending_tag::delete(view, &command.repository, name)?;
     }
     Ok(Response::ImagesDeleted(removed))
 }

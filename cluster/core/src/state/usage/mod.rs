@@ -27,12 +27,21 @@ pub fn reached_quota<V: View>(view: &V, id: &RepositoryId) -> StateResult<Option
 
 /// Returns the storage quota that `added` more bytes would exceed, if any.
 pub fn exceeded_quota<V: View>(view: &V, id: &RepositoryId, added: u64) -> StateResult<Option<Quota>, V> {
-    let is_over = |stored: u64, limit: u64| added > 0 && stored.saturating_add(added) > limit;
+    if added == 0 { Ok(None) } else { quota_exceeded_with(view, id, added) }
+}
+
+/// Like [`exceeded_quota`], but also returns one that is exceeded although nothing is added.
+pub(super) fn quota_exceeded_with<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    added: u64,
+) -> StateResult<Option<Quota>, V> {
+    let is_over = |stored: u64, limit: u64| stored.saturating_add(added) > limit;
     let limit = quota::repository_limit(view, id, Quota::RepositoryBytes)?;
     if limit < Quota::UNLIMITED && is_over(repository_bytes(view, id)?, limit) {
         return Ok(Some(Quota::RepositoryBytes));
     }
-    if added > 0 && fullest_prefix(view, id)?.is_some_and(|prefix| is_over(prefix.used, prefix.limit)) {
+    if fullest_prefix(view, id)?.is_some_and(|prefix| is_over(prefix.used, prefix.limit)) {
         return Ok(Some(Quota::Bytes));
     }
     let limit = quota::limit(view, &id.registry, Quota::Bytes)?;

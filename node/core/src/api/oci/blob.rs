@@ -22,7 +22,7 @@ use super::upstream::{self, Forwarded};
 use super::{conditions, reply, upstream_layer};
 use crate::auth::AuthMethod;
 use crate::images::Answer;
-use crate::layers::{self, Layer, Open, Purpose};
+use crate::layers::{self, Failure, Fallbacks, Layer, Open, Purpose};
 use crate::registry::BlobDeletion;
 use crate::registry::OpenBlob;
 use crate::telemetry::metrics::OperationLabels;
@@ -62,14 +62,10 @@ async fn answer(
     loop {
         let response = match layers::open(registry, &actor, repository, digest, open).await.map_err(failed)? {
             Answer::Here(Layer::Stored(copy, record)) => match respond(request, copy, &record, head).await {
-                Err(error)
-                    if purpose == Purpose::Pull
-                        && record.copies.is_in_bucket()
-                        && error.http_status().is_server_error() =>
-                {
-                    let (size, bytes) =
-                        layers::pass_on_instead(registry, &actor, repository, digest).await.ok_or(error)?;
-                    upstream_layer::response(&digest, size, Body::from_stream(bytes))
+                Err(error) if error.http_status().is_server_error() => {
+                    let failure = if error.is_out_of_space() { Failure::NoRoom } else { Failure::NotSent };
+                    let fallbacks = layers::fallbacks(registry, repository, digest, &record, failure)?;
+                    return Box::pin(answer_by(request, fallbacks, digest, error)).await;
                 }
                 result => return result,
             },
@@ -111,13 +107,7 @@ async fn respond(request: &OciRequest<'_>, copy: BlobCopy, record: &BlobRecord, 
         return Ok(response);
     }
     let selection = blob_body::selected_ranges(request, &digest, copy.size)?;
-    let mut response = match send(request, &copy, record, selection, head).await {
-        Err(error) if error.is_out_of_space() => {
-            let error = if record.copies.is_in_bucket() { OciError::bucket_unavailable() } else { error };
-            return forward_to_holder(request, &digest, record).await.ok_or(error);
-        }
-        sent => sent?,
-    };
+    let mut response = send(request, &copy, record, selection, head).await?;
     reply::set_blob_headers(&mut response, &digest);
     Ok(with_location(request, response))
 }
@@ -130,24 +120,16 @@ fn with_location(request: &OciRequest<'_>, mut response: Response) -> Response {
     response
 }
 
-/// Returns the response of a node that has the blob, so that pulls work even without room for a copy on this node.
-async fn forward_to_holder(
+/// Answers for a layer that this node could not send. `error` is the answer if nothing else has the layer.
+async fn answer_by(
     request: &OciRequest<'_>,
-    digest: &Digest,
-    record: &BlobRecord,
-) -> Option<Response> {
-    let forwarder = request.state.forwarder.as_ref()?;
-    let copies = &request.state.registry.copies;
-    let this = copies.own_receipt().node;
-    let downloaders = record
-        .copies
-        .is_in_bucket()
-        .then(|| copies.fetches.connect().downloaders(digest))
-        .into_iter()
-        .flatten();
-    for node in record.copies.senders_to(this).chain(downloaders.filter(|node| *node != this)) {
+    fallbacks: Fallbacks<'_>,
+    digest: Digest,
+    error: OciError,
+) -> OciResult {
+    for (forwarder, node) in request.state.forwarder.iter().cycle().zip(fallbacks.nodes.iter().copied()) {
         match forwarder.forward(node, request.parts, request.connection, Body::empty()).await {
-            Ok(response) if !response.status().is_server_error() => return Some(response),
+            Ok(response) if !response.status().is_server_error() => return Ok(response),
             Ok(_) => {}
             Err(error) => {
                 let reason = crate::telemetry::log::error_chain(&error);
@@ -155,7 +137,13 @@ async fn forward_to_holder(
             }
         }
     }
-    None
+    match fallbacks.upstream_bytes().await {
+        Some((size, bytes)) => {
+            Ok(with_location(request, upstream_layer::response(&digest, size, Body::from_stream(bytes))))
+        }
+        None if fallbacks.is_bucket_at_fault => Err(OciError::bucket_unavailable()),
+        None => Err(error),
+    }
 }
 
 async fn send(

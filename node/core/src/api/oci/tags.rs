@@ -9,6 +9,7 @@ use super::image_error::{self, client_error};
 use super::reply;
 use super::request::OciRequest;
 use super::upstream::{FORWARD_MARGIN, first_route, forward_to, wants_newest};
+use crate::authority::edge::CutOff;
 use crate::images::{self, Fetcher, ImageError};
 use crate::registry::upstream::{Freshness, LIST_TIMEOUT};
 
@@ -29,11 +30,12 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
             })? =>
         {
             let forwarded = async {
-                match images::fetcher(registry, &repository, first_route(request), false)? {
+                match images::fetcher(registry, &repository, first_route(request))? {
                     Fetcher::Other(node) => {
                         Ok::<_, ImageError>(forward_to(request, node, request.parts).await?)
                     }
-                    Fetcher::ThisNode | Fetcher::Nobody => Ok(None),
+                    Fetcher::CutOff => Err(CutOff.into()),
+                    Fetcher::ThisNode | Fetcher::Failed | Fetcher::Denied => Ok(None),
                 }
             };
             match tokio::time::timeout(LIST_TIMEOUT + FORWARD_MARGIN, forwarded).await {

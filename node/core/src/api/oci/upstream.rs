@@ -55,19 +55,17 @@ pub(super) async fn forward(
     let is_about_age =
         |warning: &HeaderValue| warning.to_str().is_ok_and(|text| text.contains(NEW_IMAGE_WARNING));
     // Without another warning, the other node has compared the content with upstream.
-    let registry = &request.state.registry;
-    if response.status().is_success()
-        && response.headers().get_all(header::WARNING).iter().all(is_about_age)
-        && let Some(upstream) = registry.upstream_of(repository)?
+    let (cache, now_ms) = (&request.state.registry.upstreams, request.state.registry.clock.now_ms());
+    if response.status().is_success() && response.headers().get_all(header::WARNING).iter().all(is_about_age)
     {
         let digest =
             response.headers().get(CONTENT_DIGEST).and_then(|digest| digest.to_str().ok()?.parse().ok());
         match (forward.checks, reference, digest) {
             (Checked::Referrers(subject), ..) => {
-                registry.upstreams.record_forwarded(repository, &upstream, &Reference::Digest(subject))
+                cache.record_forwarded_referrers(repository, subject, now_ms)
             }
             (Checked::Content, Some(Reference::Tag(tag)), Some(digest)) => {
-                registry.upstreams.record_forwarded_tag(registry, (repository, tag), &upstream, digest)?
+                cache.record_forwarded_tag(repository, tag, digest, now_ms)
             }
             _ => {}
         }

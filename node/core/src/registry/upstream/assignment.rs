@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use cluster::StateReader;
+use cluster_core::command::Command;
 use cluster_core::command::image::{AssignToCache, ImageCommand};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{RegistryDocument, Source};
+use cluster_core::record::{PendingTag, RegistryDocument, Source};
 use cluster_core::{format_level, state};
 use macros::boxed;
 use proto::digest::Digest;
@@ -15,8 +16,8 @@ use proto::settings::DocumentId;
 use proto::upstream::Upstream;
 
 use super::cache_rule_of;
-use crate::registry::Registry;
 use crate::registry::error::{RegistryError, Result};
+use crate::registry::{Registry, propose_all};
 
 /// Repositories and images that are read at once.
 const PAGE_SIZE: usize = 1000;
@@ -64,6 +65,30 @@ impl Registry {
             }
         }
         Ok(count)
+    }
+
+    /// Forgets the pending tags whose images are recalled, or whose repositories have another upstream now. Call this after
+    /// a recall, a cache or an import is added: apply cannot tell, and would move these tags.
+    #[boxed]
+    pub async fn drop_outdated_pending_tags(&self) -> Result<()> {
+        let reader = self.metadata.read().await?;
+        let outdated = tokio::task::block_in_place(move || -> Result<Vec<Command>> {
+            let mut outdated = Vec::new();
+            for (repository, tag, PendingTag { digest, source, .. }) in
+                state::pending_tag::all(&reader, usize::MAX)?
+            {
+                if self.upstream_of(&repository)?.is_some_and(|now| Source::of_upstream(&now) != source)
+                    || self.recall_of_image(&repository, &digest)?.is_some()
+                {
+                    outdated.push(ImageCommand::DropPendingTag { repository, tag, digest }.into());
+                }
+            }
+            Ok(outdated)
+        })?;
+        for batch in outdated.chunks(crate::registry::BATCH_SIZE) {
+            propose_all(&self.metadata, batch.iter().cloned()).await?;
+        }
+        Ok(())
     }
 
     async fn assign(

@@ -13,8 +13,8 @@ use macros::boxed;
 use proto::digest::Digest;
 
 use super::layer::LayerImport;
-use super::read::REFRESH_TIMEOUT;
-use super::{PullThroughCache, UpstreamError, UpstreamResult};
+use super::running::Part;
+use super::{PullThroughCache, REFRESH_TIMEOUT, UpstreamError, UpstreamResult};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 
@@ -29,9 +29,9 @@ impl PullThroughCache {
         (digest, size): (Digest, u64),
         bytes: BoxStream<'static, std::io::Result<Bytes>>,
     ) -> UpstreamResult<Option<Arc<LayerImport>>> {
-        let (this, registry, key) = (self.clone(), registry.clone(), (repository.clone(), digest));
-        let repository = repository.clone();
-        let work = move || async move {
+        let (this, registry, id, repository) =
+            (self.clone(), registry.clone(), repository, repository.clone());
+        let work = async move {
             if let Some(running) = this.running_import(&repository, digest) {
                 return Ok(Some(running));
             }
@@ -43,8 +43,7 @@ impl PullThroughCache {
             };
             Ok(Some(this.start_import(&registry, repository, digest, (Some(size), None), store).await?))
         };
-        let import = self.0.layers.run(&self.0.tasks, key, work).await;
-        import.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+        self.0.running.share(id, Part::Layer(digest), work).await
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::fetch::is_immutable;
 use cluster_core::record::DocumentRecord;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -15,8 +16,6 @@ use cluster_core::state::import::RepositoryRecords;
 use proto::digest::{Algorithm, Digest};
 use proto::import::Import;
 use proto::name::Reference;
-use proto::name::Tag;
-use proto::settings::TagMutability;
 use proto::upstream::{Upstream, UpstreamImport};
 
 use super::UpstreamError;
@@ -82,26 +81,19 @@ impl Registry {
         };
         for tag in &put.tags {
             let reference = Reference::Tag(tag.clone());
-            if !is_immutable(self, repository, tag)?
+            if !is_immutable(&self.metadata.read_local()?, repository, tag)?
                 || self.find_manifest(repository, &reference).await?.is_some()
             {
                 continue;
             }
-            if self
-                .upstreams
-                .refresh(self, repository, &source, &reference)
-                .await
-                .is_err_and(|error| !error.is_missing())
-            {
-                return Ok(Err(ManifestRefusal::SourceUnavailable(tag.clone())));
-            }
-            if self
-                .upstreams
-                .newest_image(self, repository, tag)
-                .await?
-                .is_some_and(|(there, _)| there != put.digest)
-            {
-                return Ok(Err(ManifestRefusal::TagImmutable(tag.clone())));
+            match self.upstreams.refresh(self, repository, &source, &reference).await {
+                Err(error) if !error.is_missing() => {
+                    return Ok(Err(ManifestRefusal::SourceUnavailable(tag.clone())));
+                }
+                Ok(there) if there.manifest.as_ref().is_some_and(|(found, _)| found.digest != put.digest) => {
+                    return Ok(Err(ManifestRefusal::TagImmutable(tag.clone())));
+                }
+                _ => {}
             }
         }
         for blob in put.manifest.blobs.iter().filter(|blob| !blob.foreign) {
@@ -113,28 +105,6 @@ impl Registry {
         }
         Ok(Ok(()))
     }
-}
-
-/// Whether upstream may be asked for a tag or a manifest. Always true for a cache.
-pub(super) fn may_ask(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    upstream: &Upstream,
-    reference: &Reference,
-) -> Result<bool> {
-    let Some(UpstreamImport { name, settings, .. }) = &upstream.import else { return Ok(true) };
-    let records = RepositoryRecords::new(name, repository);
-    Ok(match reference {
-        Reference::Tag(tag) => {
-            (settings.selection.takes_as_attached(tag) || settings.selects_tag(tag))
-                && records.tag(reader, tag)?.follows_source()
-        }
-        // A new index may have a platform that was deleted with an older one.
-        Reference::Digest(digest) => {
-            !records.is_deleted_here(reader, *digest)?
-                || !state::image::manifests_containing(reader, repository, digest, 1)?.is_empty()
-        }
-    })
 }
 
 /// Whether a request can do without the source of a move, which has failed with `error`. After a complete pass, a
@@ -156,10 +126,4 @@ pub(super) fn can_do_without(
         && !error.is_unusable()
         && error.retry_after().is_none()
         && registry.metadata.read_local().is_ok_and(has_first_pass)
-}
-
-/// Whether the repository does not let the tag move.
-pub(super) fn is_immutable(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<bool> {
-    let record = state::repository::repository(&registry.metadata.read_local()?, repository)?;
-    Ok(record.is_some_and(|record| record.settings.mutability.mode_for(tag) == TagMutability::Immutable))
 }

@@ -12,11 +12,15 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use blobs::{BlobError, Tail, Upload, UploadOwner};
 use bytes::Bytes;
+use cluster_core::command::Response;
+use cluster_core::command::fetched::Fetched;
 use cluster_core::command::image::PushRules;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::Source;
 use cluster_core::state;
+use cluster_core::state::image::Addition;
 use futures::stream::{self, BoxStream};
-use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use macros::boxed;
 use outgoing::HttpResponse;
 use parking_lot::Mutex;
@@ -24,9 +28,10 @@ use proto::digest::{Digest, Hasher};
 use proto::upstream::Upstream;
 use tokio::sync::watch;
 
-use super::eviction::Addition;
+use super::eviction::plan_room;
 use super::remote_layer::{RemoteLayer, wrong_digest};
-use super::{PullThroughCache, UpstreamError, UpstreamResult, author, unless_recalled};
+use super::running::Part;
+use super::{PullThroughCache, UpstreamError, UpstreamResult, store, unless_recalled};
 use crate::registry::Registry;
 use crate::registry::error::RegistryError;
 use crate::telemetry::log::error_chain;
@@ -147,6 +152,7 @@ fn blob_error(error: BlobError) -> UpstreamError {
 struct LayerFetch {
     registry: Registry,
     repository: RepositoryId,
+    upstream: Upstream,
     source: RemoteLayer,
     upload: Upload,
 }
@@ -162,23 +168,24 @@ impl PullThroughCache {
         upstream: &Upstream,
         digest: Digest,
     ) -> UpstreamResult<Option<Arc<LayerImport>>> {
-        let key = (repository.clone(), digest);
+        let id = repository;
         let (this, registry, is_unlimited) = (self.clone(), registry.clone(), upstream.rate() == 0);
         let (repository, upstream) = (repository.clone(), upstream.clone());
-        let work = move || async move {
+        let work = async move {
             // Both checks run inside the shared task, so that no other fetch of this layer can start between them.
             let running = this.running_import(&repository, digest);
             if running.is_some() {
                 return Ok(running);
             }
             // Another fetch may have ended since the caller found the layer missing.
-            if is_stored(&registry, &repository, &digest).map_err(UpstreamError::from)? {
+            if is_stored(&registry, &repository, &digest).map_err(UpstreamError::from)?
+                || this.link_shared(&registry, &repository, &upstream, digest).await?
+            {
                 return Ok(None);
             }
             this.start_fetch(registry, repository, &upstream, digest).await.map(Some).map_err(Arc::new)
         };
-        let import = self.0.layers.run(&self.0.tasks, key, work).await;
-        let import = import.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))?;
+        let import = self.0.running.share(id, Part::Layer(digest), work).await?;
         if let Some(source) =
             import.as_ref().and_then(|import| import.source.as_ref()).filter(|_| is_unlimited)
         {
@@ -207,9 +214,42 @@ impl PullThroughCache {
         self.0.imports.lock().get(&(repository.clone(), digest)).cloned()
     }
 
-    /// Returns a fetch that has all bytes of its layer, but may still have to make room for it and store its tags.
-    pub fn finishing_import(&self, repository: &RepositoryId, digest: Digest) -> Option<Arc<LayerImport>> {
-        self.running_import(repository, digest).filter(|import| import.tail.has_ended())
+    /// Links a layer that a cache has fetched from the same server for another repository, if that server has it in this
+    /// repository too. Layers that came another way are never linked: a server could claim to have any digest.
+    async fn link_shared(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        digest: Digest,
+    ) -> Result<bool, UpstreamError> {
+        let find = || -> Result<_, RegistryError> {
+            let source = Source::of_upstream(upstream);
+            let Some(host) = source.server() else { return Ok(None) };
+            Ok(state::blob::fetched_blob(
+                &registry.metadata.read_local()?,
+                &repository.registry,
+                &digest,
+                host,
+            )?)
+        };
+        let Some(record) = find()?.filter(|record| !record.copies.are_all_lost()) else { return Ok(false) };
+        unless_recalled(registry.refuse_recalled_digest(repository, &digest))?;
+        registry.room_in_layer(repository, record.size, None)?;
+        let server = self.server(registry, &repository.registry, upstream).await?;
+        match server.request(server.remote.offers_blob(&upstream.repository, &digest)).await {
+            Ok(()) => {}
+            Err(error) if error.is_outage() => return Err(error),
+            // Not every registry answers `HEAD` as it answers `GET`.
+            Err(_) => return Ok(false),
+        }
+        registry.ensure_repository_for(repository, upstream).await?;
+        let content = Fetched::SharedLayer { repository: repository.clone(), digest };
+        let is_linked = store::propose(registry, upstream, content).await? == Response::ImageChanged;
+        if is_linked {
+            tracing::debug!(%repository, %digest, "linked a layer that was fetched for another repository");
+        }
+        Ok(is_linked)
     }
 
     /// Returns the size of a layer, if it is known, and its bytes directly from upstream. Stores nothing.
@@ -257,17 +297,22 @@ impl PullThroughCache {
     ) -> Result<Arc<LayerImport>, UpstreamError> {
         let (source, response) = self.open_layer(&registry, &repository, upstream, digest).await?;
         registry.blobs.check_space(source.size.unwrap_or(0)).await.map_err(blob_error)?;
-        let addition = Addition { parts: &[digest], bytes: source.size.unwrap_or(1), is_image: false };
-        if let Some(quota) = self.make_room(&registry, &repository, addition).await? {
+        let addition = Addition::Layer { digest, size: source.size.unwrap_or(1) };
+        if let Err(quota) = plan_room(&registry, &repository, &addition, true).await? {
             let exceeded = registry.exceeded_quota(&repository, quota, None).map_err(RegistryError::from)?;
             return Err(RegistryError::OverQuota(exceeded).into());
         }
         registry.ensure_repository_for(&repository, upstream).await?;
-        let (own_registry, own_repository, own_source) =
-            (registry.clone(), repository.clone(), source.clone());
+        let (own_registry, own_repository, own_source, upstream) =
+            (registry.clone(), repository.clone(), source.clone(), upstream.clone());
         let store = move |upload| async move {
-            let fetch =
-                LayerFetch { registry: own_registry, repository: own_repository, source: own_source, upload };
+            let fetch = LayerFetch {
+                registry: own_registry,
+                repository: own_repository,
+                upstream,
+                source: own_source,
+                upload,
+            };
             fetch.run(response).await.inspect_err(|_| fetch.upload.cancel())
         };
         self.start_import(&registry, repository, digest, (source.size, Some(source)), store).await
@@ -295,7 +340,7 @@ impl PullThroughCache {
         let key = (repository, digest);
         self.0.imports.lock().insert(key.clone(), import.clone());
         let (this, store) = (self.clone(), store(upload));
-        self.0.tasks.spawn(async move {
+        self.0.running.tasks.spawn(async move {
             let outcome = store.await;
             if let Some(error) = outcome.as_ref().err().filter(|error| !error.is_outage()) {
                 let reason = error_chain(error);
@@ -324,22 +369,15 @@ impl LayerFetch {
             },
             error => blob_error(error),
         })?;
-        let (registry, digest, by) = (&self.registry, self.source.digest, author());
+        let Self { registry, repository, upstream, source, upload } = self;
+        let propose = |commit| store::propose(registry, upstream, Fetched::Layer(commit)).boxed();
         let finished =
-            registry.finish_upload(&self.repository, &self.upload, digest, PushRules::Upstream, &by).await;
+            registry.finish_upload_by(repository, upload, source.digest, PushRules::Upstream, &propose).await;
         finished.map_err(|error| match error {
             RegistryError::Blob(BlobError::DigestMismatch { .. }) => {
                 wrong_digest(self.source.server.remote.host())
             }
             error => error.into(),
-        })?;
-        // Parallel fetches have all counted on the same room.
-        let rest = Addition { parts: &[digest], bytes: 1, is_image: false };
-        if let Err(error) = registry.upstreams.make_room(registry, &self.repository, rest).await {
-            tracing::debug!(reason = %error_chain(&error), "cannot make room for a layer that is stored");
-        }
-        // Before clients get the last bytes, so that the tag exists when their pull ends.
-        registry.upstreams.store_tags_above(registry, &self.repository, digest).await;
-        Ok(())
+        })
     }
 }

@@ -8,22 +8,22 @@
 mod advice;
 mod assignment;
 mod circuit_breaker;
-mod cool_down;
 mod edge_layer;
 mod eviction;
 mod imports;
 mod layer;
 mod lease;
-mod manifest;
 mod mirror;
-mod pending_tag;
 mod prefetch;
 mod read;
 mod referrers;
 mod remote_layer;
+mod rest;
 mod rule;
+mod runner;
+mod running;
 mod server;
-mod single_flight;
+mod store;
 mod tag_list;
 pub mod watch;
 mod whole_image;
@@ -37,6 +37,7 @@ use blobs::BlobError;
 use cluster::StateReader;
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::fetch::{Answer, Outcome, follows_upstream};
 use cluster_core::record::{NodeKind, NodeState, RegistryDocument, Source};
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
@@ -44,6 +45,7 @@ use lru::LruCache;
 use macros::boxed;
 use outgoing::{OutgoingError, RemoteError};
 use parking_lot::Mutex;
+use peer::LogThrottle;
 use peer::exchange::meeting_points;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::{NodeId, RegistryId};
@@ -59,39 +61,41 @@ use super::error::{RegistryError, Result};
 use super::outbound::OutboundError;
 use super::push::ManifestRefusal;
 use super::recall::MaybeRecalled;
+use crate::telemetry::log::error_chain;
 pub use advice::{advice, connection_advice};
 use circuit_breaker::is_outage;
 pub use circuit_breaker::{Pause, PauseReason};
-pub use eviction::{CrowdedCache, longest_unused_first, plan_eviction};
+pub use cluster_core::plan::fetch::{Fetcher, Freshness, REFRESH_TIMEOUT};
+pub use eviction::CrowdedCache;
 pub use imports::{import_mark, import_settings, imports_of, source_of};
 pub use layer::{HELD_BACK_SIZE, LayerImport, PassedLayer};
-pub use lease::{CopyTurn, ImageLease};
-pub use manifest::is_complete;
+pub use lease::ImageLease;
 pub use mirror::MirrorTarget;
-use pending_tag::PendingTag;
 pub use prefetch::UpstreamSelection;
-pub use read::{CachedContent, Freshness, REFRESH_TIMEOUT, ReadOptions, Resolved};
-
+pub use read::Reading;
+pub use referrers::revalidate;
+pub use rest::is_complete;
 pub use rule::{CacheRuleError, RuleTimes};
+pub use runner::{ReadOptions, Resolved};
+use running::RunningFetches;
 pub use server::Server;
 use server::ServerKey;
-use single_flight::SingleFlight;
 pub use tag_list::LIST_TIMEOUT;
 use tag_list::TagList;
 pub use whole_image::Requester;
 
 /// Capacity of each cache in [`PullThroughCache`].
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
-/// Maximum number of pending tags. Each new layer is compared with all of them.
-const MAX_PENDING_TAGS: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
+/// Maximum number of pending tags that are counted for the metric, or searched for prefetch rules.
+pub const MAX_LISTED_PENDING_TAGS: usize = 10_000;
 /// Maximum number of upstream's tag lists in memory. Each can have 100,000 tags.
 const MAX_TAG_LISTS: NonZeroUsize = NonZeroUsize::new(64).unwrap();
 /// Maximum number of manifests that are read in a search for those that contain a layer or an image.
 const MAX_PARENTS: usize = 256;
-/// Time for which a missing image is not requested again.
-const NOT_FOUND_TTL: Duration = Duration::from_secs(30);
-/// Time for which a tag is not checked again after another node has compared it with upstream for this node.
-const FORWARDED_TTL: Duration = Duration::from_secs(60);
+
+/// Limits the log lines about cached images that cannot be compared with upstream, for example because a password has
+/// expired.
+static STALE_LOG: LogThrottle = LogThrottle::new();
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
@@ -124,6 +128,8 @@ pub enum UpstreamError {
         humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(*.release_ms))
     )]
     CoolingDown { release_ms: u64 },
+    #[error("other fetches keep changing the tag, or taking the room of the image: try again")]
+    Contended,
     #[error("the node is shutting down")]
     Stopping,
 }
@@ -237,34 +243,21 @@ pub type UpstreamResult<T> = Result<T, Arc<UpstreamError>>;
 pub struct PullThroughCache(Arc<Inner>);
 
 struct Inner {
-    tasks: TaskTracker,
+    running: RunningFetches,
     /// Time for which a tag is served without comparing it with upstream, unless its cache rule sets a time.
     ttl: Duration,
     servers: Mutex<LruCache<ServerKey, Server>>,
-    /// When a tag, or the list of a digest's referrers, was last compared with upstream, and until when the result is
-    /// valid.
-    checked: Mutex<LruCache<(RepositoryId, Reference), (Instant, Instant)>>,
-    /// When upstream was last found to lack an image.
-    absent: Mutex<LruCache<(RepositoryId, Reference), Instant>>,
+    /// The last answers about tags, and about digests that upstream lacks.
+    answers: Mutex<LruCache<(RepositoryId, Reference), Answer>>,
+    /// The last answers about the referrers of images. An empty list counts as missing.
+    referrer_answers: Mutex<LruCache<(RepositoryId, Digest), Answer>>,
     /// When a registry, by its URL, last let a client wait in vain that was about to push.
     silent: Mutex<LruCache<String, Instant>>,
-    pending_tags: Mutex<LruCache<(RepositoryId, Tag), PendingTag>>,
-    tag_completions: SingleFlight<((RepositoryId, Tag), Digest), UpstreamResult<()>>,
     tag_lists: Mutex<LruCache<RepositoryId, TagList>>,
-    listings: SingleFlight<RepositoryId, UpstreamResult<Arc<[Tag]>>>,
-    /// Held while images are deleted for a quota.
-    eviction: tokio::sync::Mutex<()>,
     evicted_total: AtomicU64,
     /// The last fetch for which no room could be made, until a later one finds room.
     crowded: Mutex<Option<(Instant, CrowdedCache)>>,
     watch_metrics: watch::WatchMetrics,
-    leases: lease::Leases,
-    manifests: SingleFlight<(RepositoryId, Reference), UpstreamResult<()>>,
-    referrers: SingleFlight<(RepositoryId, Digest, Withdrawals), UpstreamResult<()>>,
-    whole_images: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
-    /// Background fetches of the missing layers of an image.
-    completions: SingleFlight<(RepositoryId, Digest), ()>,
-    layers: SingleFlight<(RepositoryId, Digest), UpstreamResult<Option<Arc<LayerImport>>>>,
     imports: layer::LayerImports,
 }
 
@@ -273,73 +266,37 @@ impl PullThroughCache {
     /// cache rule sets a time. Fetches run in `tasks`.
     pub fn new(ttl: Duration, tasks: TaskTracker) -> Self {
         Self(Arc::new(Inner {
-            tasks,
+            running: RunningFetches::new(tasks),
             ttl,
             servers: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
-            checked: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
-            absent: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
+            answers: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
+            referrer_answers: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
             silent: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
-            pending_tags: Mutex::new(LruCache::sparse(MAX_PENDING_TAGS)),
-            tag_completions: SingleFlight::default(),
             tag_lists: Mutex::new(LruCache::sparse(MAX_TAG_LISTS)),
-            listings: SingleFlight::default(),
-            eviction: tokio::sync::Mutex::default(),
             evicted_total: AtomicU64::default(),
             crowded: Mutex::default(),
             watch_metrics: watch::WatchMetrics::default(),
-            leases: lease::Leases::default(),
-            manifests: SingleFlight::default(),
-            referrers: SingleFlight::default(),
-            whole_images: SingleFlight::default(),
-            completions: SingleFlight::default(),
-            layers: SingleFlight::default(),
             imports: layer::LayerImports::default(),
         }))
     }
 
-    /// Returns the time since a tag, or the list of a digest's referrers, was last compared with upstream, and whether
-    /// the result is still valid.
-    pub fn age(&self, repository: &RepositoryId, reference: &Reference) -> Option<(Duration, bool)> {
-        let mut checked = self.0.checked.lock();
-        let (at, until) = checked.get(&(repository.clone(), reference.clone()))?;
-        Some((at.elapsed(), Instant::now() < *until))
-    }
-
-    /// Records that another node has compared the referrers of this digest with upstream.
-    pub fn record_forwarded(&self, repository: &RepositoryId, upstream: &Upstream, reference: &Reference) {
-        self.record_checked(repository, reference, FORWARDED_TTL.min(self.ttl(upstream)));
-    }
-
-    /// Records that another node has answered a read of a tag with the image `digest`. As long as the stored tag names
-    /// another image, that node answers the next reads too.
-    pub fn record_forwarded_tag(
-        &self,
-        registry: &Registry,
-        (repository, tag): (&RepositoryId, &Tag),
-        upstream: &Upstream,
-        digest: Digest,
-    ) -> Result<()> {
-        let stored = state::tag::tag(&registry.metadata.read_local()?, repository, tag)?;
-        let is_stored = stored.is_some_and(|stored| stored.digest == digest);
-        let ttl = if is_stored { FORWARDED_TTL.min(self.ttl(upstream)) } else { Duration::ZERO };
-        self.record_checked(repository, &Reference::Tag(tag.clone()), ttl);
-        Ok(())
+    /// Records that another node has answered a read of a tag with `image`. That counts once the stored tag names it.
+    pub fn record_forwarded_tag(&self, repository: &RepositoryId, tag: &Tag, image: Digest, at_ms: u64) {
+        let answer = Answer { at_ms, outcome: Outcome::Forwarded(image) };
+        self.0.answers.lock().put((repository.clone(), Reference::Tag(tag.clone())), answer);
     }
 
     /// Lets the next request ask upstream for an image that was missing there a moment ago.
     pub fn forget_missing(&self, repository: &RepositoryId, reference: &Reference) {
-        self.0.absent.lock().pop(&(repository.clone(), reference.clone()));
+        let (mut answers, key) = (self.0.answers.lock(), (repository.clone(), reference.clone()));
+        if answers.peek(&key).is_some_and(|answer| answer.outcome == Outcome::Missing) {
+            answers.pop(&key);
+        }
     }
 
     /// Returns the time for which a tag is served without comparing it with upstream.
     fn ttl(&self, upstream: &Upstream) -> Duration {
         upstream.tag_ttl.unwrap_or(self.0.ttl)
-    }
-
-    fn record_checked(&self, repository: &RepositoryId, reference: &Reference, ttl: Duration) {
-        let now = Instant::now();
-        let mut checked = self.0.checked.lock();
-        checked.put((repository.clone(), reference.clone()), (now, now + ttl));
     }
 
     /// Tests a registry and its credential with one small request. If an image is given, returns its digest, provided
@@ -372,6 +329,17 @@ impl Registry {
         let is_move =
             |source: &Upstream| source.import.as_ref().is_some_and(|import| import.settings.is_move());
         Ok(imports_of(&reader, repository)?.into_iter().find(is_move))
+    }
+
+    /// Whether a tag of a cache keeps its image whatever upstream does, because another source has set it or it is
+    /// immutable.
+    pub fn ignores_upstream(
+        &self,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        tag: &Tag,
+    ) -> Result<bool> {
+        Ok(!follows_upstream(&self.metadata.read_local()?, repository, upstream, tag)?)
     }
 
     /// Whether a cache rule covers the repository.
@@ -459,6 +427,18 @@ pub fn cache_rule_of(reader: &StateReader, repository: &RepositoryId) -> Result<
 /// Fails if a check has found a recall.
 fn unless_recalled(checked: Result<MaybeRecalled>) -> Result<(), UpstreamError> {
     checked?.map_or(Ok(()), |recalled| Err(ManifestRefusal::Recalled(recalled).into()))
+}
+
+fn missing(upstream: &Upstream) -> UpstreamError {
+    UpstreamError::Remote { host: upstream.url.clone(), source: RemoteError::NotFound }
+}
+
+/// Logs a failed refresh. Outages and missing images are logged elsewhere, with one line for many pulls.
+fn log_refresh_error(repository: &RepositoryId, error: &Arc<UpstreamError>) {
+    if !error.is_outage() && !error.is_missing() && STALE_LOG.count(tokio::time::Instant::now()).is_some() {
+        let reason = error_chain(error);
+        tracing::warn!(%repository, reason, "cannot refresh from upstream: served the cached content");
+    }
 }
 
 fn author_for(upstream: &Upstream) -> Author {

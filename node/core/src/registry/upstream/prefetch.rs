@@ -16,10 +16,14 @@ use proto::name::RepositoryName;
 use proto::prefetch::ImageSelector;
 use proto::upstream::Upstream;
 
-use super::read::{REFRESH_TIMEOUT, ReadOptions};
+use super::read::Reading;
+use super::runner::{ReadOptions, Resolved};
 use super::whole_image::Requester;
 use super::whole_image::is_whole;
-use super::{PullThroughCache, UpstreamError, UpstreamResult, advice};
+use super::{
+    Fetcher, MAX_LISTED_PENDING_TAGS, PullThroughCache, REFRESH_TIMEOUT, UpstreamError, UpstreamResult,
+    advice,
+};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 use crate::registry::tagged_images::{TaggedImage, images};
@@ -59,22 +63,18 @@ impl<'a> UpstreamSelection<'a> {
 
     async fn fetch_image(&self, reference: &Reference) -> UpstreamResult<()> {
         let Self { registry, repository, upstream, .. } = self;
-        let cached = self
-            .cache()
-            .cached_manifest(registry, repository, upstream, reference, ReadOptions::default())
-            .await;
-        let resolved = match cached.map_err(UpstreamError::from)? {
-            Some(cached) => {
-                self.cache().resolve(registry, repository, upstream, reference, cached).await?.reference
-            }
-            None => reference.clone(),
+        let read =
+            self.cache().read(registry, repository, upstream, reference, ReadOptions::default(), &|| {
+                Fetcher::ThisNode
+            });
+        let Reading::Served(Resolved { manifest: Some((found, _)), .. }) =
+            read.await.map_err(UpstreamError::from)??
+        else {
+            return Ok(());
         };
-        let found = registry.find_manifest(repository, &resolved).await.map_err(UpstreamError::from)?;
-        match found {
-            Some(found) if !self.is_here(&resolved).await.map_err(UpstreamError::from)? => {
-                complete(registry, repository, found.digest).await
-            }
-            _ => Ok(()),
+        match self.is_here(&Reference::Digest(found.digest)).await.map_err(UpstreamError::from)? {
+            true => Ok(()),
+            false => complete(registry, repository, found.digest).await,
         }
     }
 
@@ -163,7 +163,12 @@ impl Registry {
                 && matches!(self.upstream_of(&repository), Ok(Some(upstream)) if upstream.import.is_none())
                 && matches!(self.fetching_node(&repository), Ok(None))
         };
-        let mut found = self.upstreams.pending_images();
+        let pending = state::pending_tag::all(&reader, MAX_LISTED_PENDING_TAGS)?.into_iter();
+        let mut found = Vec::from_iter(pending.map(|(repository, tag, pending)| TaggedImage {
+            repository,
+            digest: pending.digest,
+            tags: [tag].into(),
+        }));
         found.retain(|image| {
             image.repository.registry == *selector.registry() && is_fetched_here(&image.repository.name)
         });

@@ -1,222 +1,233 @@
-//! Decides when a read asks upstream, how long it waits, and which image a tag names. All APIs read through this.
-//!
-//! The caller checks first that its client may fetch from upstream, and may let the node that fetches answer instead.
+//! The entry points of the [runner](super::runner). They share a fetch among its callers, limit how long a client waits
+//! for it, and remember its result.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::fetch::{Answer, Fetcher, Freshness, Outcome, REFRESH_TIMEOUT, Refusal, Step};
+use cluster_core::state;
+use futures::future::BoxFuture;
 use macros::boxed;
-use outgoing::RemoteError;
-use peer::LogThrottle;
 use proto::digest::Digest;
+use proto::identity::NodeId;
 use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 
-use super::imports::may_ask;
-use super::pending_tag::Progress;
-use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, is_complete};
+use super::imports::can_do_without;
+use super::runner::{ReadOptions, Resolved, Run};
+use super::running::Part;
+use super::{PullThroughCache, UpstreamError, UpstreamResult, Withdrawals, log_refresh_error, missing};
 use crate::registry::Registry;
 use crate::registry::error::Result;
-use crate::telemetry::log::error_chain;
 
-/// Maximum time for upstream to respond if the content is already here.
-pub const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for upstream to respond to a client that may be about to push.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
+/// A push checks each of its manifests, so further checks within this time do not wait for a silent registry.
+const SILENCE: Duration = Duration::from_secs(30);
 
-/// Limits the log lines about cached images that cannot be compared with upstream, for example because a password has
-/// expired.
-static STALE_LOG: LogThrottle = LogThrottle::new();
-
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ReadOptions {
-    /// The client wants only an image that upstream confirms now.
-    pub wants_newest: bool,
-    /// The client reads the manifest, and so probably its layers.
-    pub needs_layers: bool,
-}
-
-/// What this node has of the requested content before it asks upstream.
-#[derive(Clone, Copy, Debug)]
-pub struct CachedContent {
-    pub exists: bool,
-    pub is_fresh: bool,
-    /// Time since the last comparison with upstream, if it is known.
-    pub age: Option<Duration>,
-    /// The client may only be checking whether it has to push the content. So a failure of upstream is "not found".
-    pub may_precede_push: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Freshness {
-    Current,
-    /// Upstream may have something newer. Contains the time since the last comparison, if it is known.
-    Stale(Option<Duration>),
-}
-
-impl CachedContent {
-    /// Returns how current the content is if upstream is not asked.
-    pub fn freshness(self) -> Freshness {
-        if self.is_fresh { Freshness::Current } else { Freshness::Stale(self.age) }
-    }
-}
-
-/// Manifest with which a read is answered.
-#[derive(Clone, Debug)]
-pub struct Resolved {
-    /// What to read from the state: the requested reference, or the digest of a tag that is not stored yet.
-    pub reference: Reference,
-    pub freshness: Freshness,
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly all are served, and a box would cost each pull an allocation"
+)]
+pub enum Reading {
+    Served(Resolved),
+    /// See [`Step::Forward`].
+    Forward {
+        node: NodeId,
+        is_cached: bool,
+    },
+    /// Nothing is stored, and this party does not fetch.
+    NotFetched(Fetcher),
 }
 
 impl PullThroughCache {
-    /// Returns what this node has of a manifest. `None`: the stored one can be served, and nothing has to be fetched.
+    /// Answers a client. The layers of the manifest may still be missing. In an outage, a tag names its last complete
+    /// image. Dropping the future does not stop the fetch.
     #[boxed]
-    pub async fn cached_manifest(
+    pub async fn read(
         &self,
         registry: &Registry,
         repository: &RepositoryId,
         upstream: &Upstream,
         reference: &Reference,
         options: ReadOptions,
-    ) -> Result<Option<CachedContent>> {
-        if upstream.import.is_some()
-            && !may_ask(&registry.metadata.read_local()?, repository, upstream, reference)?
-        {
-            return Ok(None);
-        }
-        // In this order, a tag that is stored in between is still found.
-        let pending = match reference {
-            Reference::Tag(tag) => self.pending_tag(registry, repository, tag)?,
-            Reference::Digest(_) => None,
+        fetcher: &(dyn Fn() -> Fetcher + Sync),
+    ) -> Result<UpstreamResult<Reading>> {
+        let run = Run::new(registry, repository, upstream, reference, options);
+        let reader = registry.state_for(repository, reference).await?;
+        let failure = match run.plan(&reader, fetcher)? {
+            Step::Serve(served) => return Ok(Ok(Reading::Served(run.resolve(&reader, served)?))),
+            Step::Forward { node, is_cached } => return Ok(Ok(Reading::Forward { node, is_cached })),
+            Step::Refuse(Refusal::NotFetched(fetcher)) => return Ok(Ok(Reading::NotFetched(fetcher))),
+            Step::Refuse(refusal) => Some(Arc::new(run.error(refusal)?)),
+            _ => {
+                let has_image = run.fallback(&reader)?.is_some();
+                drop(reader);
+                let fetch = self.fetch(registry, repository, upstream, reference, options, run.tag_ttl);
+                match self.wait(upstream, options, has_image, fetch).await {
+                    Some(Ok(resolved)) => return Ok(Ok(Reading::Served(resolved))),
+                    failed => failed.and_then(Result::err),
+                }
+            }
         };
-        let found = registry.find_manifest(repository, reference).await?;
-        if options.wants_newest {
-            self.forget_missing(repository, reference);
-        }
-        let (age, is_valid) = self.age(repository, reference).unzip();
-        let is_fresh = match (reference, &pending) {
-            // The content of a digest never changes.
-            (Reference::Digest(_), _) => found.is_some(),
-            _ if options.wants_newest || is_valid != Some(true) => false,
-            (_, None) => found.is_some(),
-            // An incomplete image takes the place of a complete one only while upstream is known to work.
-            (_, Some(pending)) => pending.former.is_none() || pending.progress == Progress::Fetching,
-        };
-        if is_fresh
-            && pending.is_none()
-            && let Some(found) = &found
-            && (!options.needs_layers || is_complete(registry, repository, &found.digest)?)
-        {
-            return Ok(None);
-        }
-        Ok(Some(CachedContent { exists: found.is_some(), is_fresh, age, may_precede_push: false }))
+        Ok(match (run.fallback(&registry.metadata.read_local()?)?, failure) {
+            (Some(stale), failure) => {
+                failure.inspect(|error| log_refresh_error(repository, error));
+                Ok(Reading::Served(stale))
+            }
+            (None, Some(error)) if !options.may_precede_push => Err(error),
+            // The check before a push must not fail.
+            (None, _) => Err(Arc::new(missing(upstream))),
+        })
     }
 
-    /// Fetches a manifest or compares it with upstream, if necessary. Its layers may still be missing. In an outage,
-    /// a tag names its last complete image.
+    /// `None`: the client does not wait any longer.
+    async fn wait<T>(
+        &self,
+        upstream: &Upstream,
+        options: ReadOptions,
+        has_image: bool,
+        fetch: BoxFuture<'_, T>,
+    ) -> Option<T> {
+        if !options.may_precede_push {
+            return if has_image {
+                tokio::time::timeout(REFRESH_TIMEOUT, fetch).await.ok()
+            } else {
+                Some(fetch.await)
+            };
+        }
+        let is_silent =
+            self.0.silent.lock().peek(&upstream.url).is_some_and(|since| since.elapsed() < SILENCE);
+        let done =
+            tokio::time::timeout(if is_silent { Duration::ZERO } else { PUSH_TIMEOUT }, fetch).await.ok();
+        if done.is_none() && !is_silent {
+            self.0.silent.lock().put(upstream.url.clone(), Instant::now());
+        }
+        done
+    }
+
+    /// Makes sure that the manifest is here, and that a tag names the image that upstream has now, at least as a pending
+    /// tag. Dropping the future does not stop the fetch.
     #[boxed]
-    pub async fn resolve(
+    pub async fn refresh(
         &self,
         registry: &Registry,
         repository: &RepositoryId,
         upstream: &Upstream,
         reference: &Reference,
-        mut cached: CachedContent,
     ) -> UpstreamResult<Resolved> {
-        let pending = || match reference {
-            Reference::Tag(tag) => self.pending_tag(registry, repository, tag).map_err(UpstreamError::from),
-            Reference::Digest(_) => Ok(None),
-        };
-        cached.exists |= pending()?.is_some();
-        // With an older image to serve, the caller gets no error after which it could wait for room.
-        let refresh = self.with_room(
-            || self.refresh(registry, repository, upstream, reference),
-            |error: &Arc<UpstreamError>| cached.exists && error.lacks_room(),
-        );
-        let freshness = self.revalidate(repository, upstream, cached, refresh).await?;
-        let Some(pending) = pending()? else {
-            return Ok(Resolved { reference: reference.clone(), freshness });
-        };
-        let is_available = freshness == Freshness::Current && pending.progress != Progress::Interrupted;
-        Ok(if is_available || pending.former.is_none() {
-            Resolved { reference: Reference::Digest(pending.digest), freshness }
-        } else {
-            Resolved { reference: reference.clone(), freshness: Freshness::Stale(cached.age) }
-        })
+        let resolved = self
+            .fetch(registry, repository, upstream, reference, ReadOptions::default(), Duration::ZERO)
+            .await?;
+        if resolved.manifest.is_some() { Ok(resolved) } else { Err(Arc::new(missing(upstream))) }
     }
 
-    /// Runs `refresh` unless the content is fresh. If the content is here, a failure only makes it stale.
-    pub async fn revalidate(
-        &self,
-        repository: &RepositoryId,
-        upstream: &Upstream,
-        cached: CachedContent,
-        refresh: impl Future<Output = UpstreamResult<()>>,
-    ) -> UpstreamResult<Freshness> {
-        if cached.is_fresh {
-            return Ok(Freshness::Current);
-        }
-        let refreshed = if cached.may_precede_push {
-            self.wait_before_push(upstream, refresh).await
-        } else if cached.exists {
-            tokio::time::timeout(REFRESH_TIMEOUT, refresh).await.ok()
-        } else {
-            return refresh.await.map(|()| Freshness::Current);
-        };
-        match refreshed {
-            Some(Ok(())) => return Ok(Freshness::Current),
-            // Upstream has the image, and there may be room after a running copy.
-            Some(Err(error)) if !cached.exists && error.lacks_room() => return Err(error),
-            _ if !cached.exists => {
-                let host = upstream.url.clone();
-                return Err(Arc::new(UpstreamError::Remote { host, source: RemoteError::NotFound }));
-            }
-            Some(Err(error)) => log_refresh_error(repository, &error),
-            None => {}
-        }
-        Ok(Freshness::Stale(cached.age))
-    }
-
-    /// Waits briefly for `refresh`. A push checks each of its manifests, so only the first check waits for a silent
-    /// registry.
-    async fn wait_before_push(
-        &self,
-        upstream: &Upstream,
-        refresh: impl Future<Output = UpstreamResult<()>>,
-    ) -> Option<UpstreamResult<()>> {
-        let is_silent =
-            self.0.silent.lock().peek(&upstream.url).is_some_and(|since| since.elapsed() < NOT_FOUND_TTL);
-        // Also without a wait, the request is started. Its response ends the silence.
-        let timeout = if is_silent { Duration::ZERO } else { PUSH_TIMEOUT };
-        let refreshed = tokio::time::timeout(timeout, refresh).await.ok();
-        if refreshed.is_none() && !is_silent {
-            self.0.silent.lock().put(upstream.url.clone(), Instant::now());
-        }
-        refreshed
-    }
-
-    /// Returns the image that a tag names at this node, and whether the tag still waits for parts of it.
+    /// Like [`Self::refresh`], but also waits for the layers of a tag, and so for the tag to be stored.
     #[boxed]
-    pub async fn newest_image(
+    pub async fn fetch_tag(
         &self,
         registry: &Registry,
         repository: &RepositoryId,
+        upstream: &Upstream,
         tag: &Tag,
-    ) -> Result<Option<(Digest, bool)>> {
-        if let Some(pending) = self.pending_tag(registry, repository, tag)? {
-            return Ok(Some((pending.digest, true)));
+    ) -> UpstreamResult<()> {
+        match self.refresh(registry, repository, upstream, &Reference::Tag(tag.clone())).await?.pending {
+            Some(image) => self.complete_tag(registry, repository, upstream, tag, image).await,
+            None => Ok(()),
         }
-        let found = registry.find_manifest(repository, &Reference::Tag(tag.clone())).await?;
-        Ok(found.map(|found| (found.digest, false)))
+    }
+
+    /// Compares a held tag with upstream although no client asks for it. A released image is fetched in the background.
+    #[boxed]
+    pub async fn check_held_tag(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        tag: &Tag,
+    ) -> UpstreamResult<()> {
+        let (reference, options) =
+            (Reference::Tag(tag.clone()), ReadOptions { wants_newest: true, ..ReadOptions::default() });
+        run_to_end(Run { is_check: true, ..Run::new(registry, repository, upstream, &reference, options) })
+            .await
+            .map(drop)
+    }
+
+    fn fetch(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        reference: &Reference,
+        options: ReadOptions,
+        tag_ttl: Duration,
+    ) -> BoxFuture<'static, UpstreamResult<Resolved>> {
+        let (registry, id, upstream, name) =
+            (registry.clone(), repository.clone(), upstream.clone(), reference.clone());
+        // Another client that joins may need the content.
+        let options = ReadOptions { needs_layers: true, ..options };
+        let work = async move {
+            run_to_end(Run { tag_ttl, ..Run::new(&registry, &id, &upstream, &name, options) }).await
+        };
+        self.0.running.share(repository, Part::Manifest(reference.clone()), work)
     }
 }
 
-/// Logs a failed refresh. Outages and missing images are logged elsewhere, with one line for many pulls.
-pub(super) fn log_refresh_error(repository: &RepositoryId, error: &Arc<UpstreamError>) {
-    if !error.is_outage() && !error.is_missing() && STALE_LOG.count(tokio::time::Instant::now()).is_some() {
-        let reason = error_chain(error);
-        tracing::warn!(%repository, reason, "cannot refresh from upstream: served the cached content");
+/// Runs the steps, remembers upstream's answer, and starts what follows from it.
+async fn run_to_end(mut run: Run<'_>) -> UpstreamResult<Resolved> {
+    let done = run.finish().await;
+    let Run { registry, repository, upstream, reference, asked_ms, .. } = run;
+    let cache = &registry.upstreams;
+    let stored = match reference {
+        Reference::Tag(tag) => {
+            stored_image(registry, repository, tag).map_err(UpstreamError::from)?.map(|image| (tag, image))
+        }
+        Reference::Digest(_) => None,
+    };
+    if let Some(at_ms) = asked_ms {
+        let outcome = match &done {
+            Ok(Resolved { manifest: Some((found, _)), freshness: Freshness::Current, .. }) => {
+                matches!(reference, Reference::Tag(_)).then_some(Outcome::Names(found.digest))
+            }
+            Err(error) if error.is_missing() => Some(Outcome::Missing),
+            Err(error) if error.is_recalled() => stored.map(|(_, image)| Outcome::Keeps(image)),
+            _ => None,
+        };
+        if let Some(outcome) = outcome {
+            cache.0.answers.lock().put((repository.clone(), reference.clone()), Answer { at_ms, outcome });
+        }
+        if !done.as_ref().is_err_and(UpstreamError::is_outage) {
+            cache.0.silent.lock().pop(&upstream.url);
+        }
     }
+    match (&done, stored) {
+        // A tag that has moved is in use, so its new image is fetched at once.
+        (Ok(Resolved { pending: Some(image), .. }), Some((tag, _))) => {
+            drop(cache.complete_tag(registry, repository, upstream, tag, *image));
+        }
+        (Err(error), Some((tag, _)))
+            if error.is_missing()
+                && asked_ms.is_some()
+                && upstream.import.is_none()
+                && !cache
+                    .drop_withdrawn_tag(registry, repository, upstream, tag, Withdrawals::UnlessGated)
+                    .await =>
+        {
+            tracing::warn!(%repository, %tag, "the upstream registry no longer has this tag, or hides it: serving the cached image");
+        }
+        _ => {}
+    }
+    if run.answers.has_watched {
+        cache.complete_held_image(registry, repository, upstream, reference).map_err(UpstreamError::from)?;
+    }
+    done.map_err(|error| {
+        let is_missing =
+            matches!(reference, Reference::Tag(_)) && can_do_without(registry, repository, upstream, &error);
+        Arc::new(if is_missing { missing(upstream) } else { error })
+    })
+}
+
+fn stored_image(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<Option<Digest>> {
+    Ok(state::tag::tag(&registry.metadata.read_local()?, repository, tag)?.map(|record| record.digest))
 }

@@ -1,10 +1,11 @@
 //! Fetches the manifests that refer to an image in its upstream registry, such as signatures and bills of materials.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::fetch::{Answer, Freshness, Outcome, REFRESH_TIMEOUT};
 use cluster_core::record::{Cause, Source};
 use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
@@ -21,9 +22,9 @@ use proto::upstream::Upstream;
 use super::Withdrawals;
 use super::author;
 use super::imports::can_do_without;
-use super::read::log_refresh_error;
+use super::running::Part;
 use super::whole_image::unless_absent;
-use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult};
+use super::{PullThroughCache, UpstreamError, UpstreamResult, log_refresh_error};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 use crate::registry::image_deletion::ImageDeletion;
@@ -45,15 +46,34 @@ impl PullThroughCache {
         withdrawals: Withdrawals,
     ) -> UpstreamResult<()> {
         let (this, registry, upstream) = (self.clone(), registry.clone(), upstream.clone());
-        let (key, repository) = ((repository.clone(), subject, withdrawals), repository.clone());
-        let work = move || async move {
+        let (id, repository) = (repository, repository.clone());
+        let work = async move {
             match this.fetch_referrers(&registry, &repository, &upstream, subject, withdrawals).await {
                 Err(error) if can_do_without(&registry, &repository, &upstream, &error) => Ok(()),
                 fetched => fetched,
             }
         };
-        let done = self.0.referrers.run(&self.0.tasks, key, work).await;
-        done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+        self.0.running.share(id, Part::Referrers(subject, withdrawals), work).await
+    }
+
+    /// Returns the time since the referrers of an image were last compared with upstream, and whether the result is still
+    /// valid.
+    pub fn referrers_age(
+        &self,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        subject: Digest,
+        now_ms: u64,
+    ) -> Option<(Duration, bool)> {
+        let answer = *self.0.referrer_answers.lock().get(&(repository.clone(), subject))?;
+        let (age, ttl) = (answer.age(now_ms)?, self.ttl(upstream));
+        Some((age, age < ttl && answer.is_valid(ttl, now_ms)))
+    }
+
+    /// Records that another node has compared the referrers of an image with upstream.
+    pub fn record_forwarded_referrers(&self, repository: &RepositoryId, subject: Digest, at_ms: u64) {
+        let answer = Answer { at_ms, outcome: Outcome::Forwarded(subject) };
+        self.0.referrer_answers.lock().put((repository.clone(), subject), answer);
     }
 
     async fn fetch_referrers(
@@ -75,7 +95,7 @@ impl PullThroughCache {
         }
         let missing = missing_manifests(registry, repository, &listed).map_err(UpstreamError::from)?;
         let fetches = missing.into_iter().map(|referrer| async move {
-            self.refresh(registry, repository, upstream, &Reference::Digest(referrer)).await
+            self.refresh(registry, repository, upstream, &Reference::Digest(referrer)).await.map(drop)
         });
         let mut fetches =
             futures::stream::iter(fetches.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_MANIFESTS);
@@ -94,9 +114,9 @@ impl PullThroughCache {
                 fetched => fetched?,
             }
         }
-        let ttl = self.ttl(upstream);
-        let ttl = if uses_full_ttl { ttl } else { NOT_FOUND_TTL.min(ttl) };
-        self.record_checked(repository, &Reference::Digest(subject), ttl);
+        let outcome = if uses_full_ttl { Outcome::Names(subject) } else { Outcome::Missing };
+        let answer = Answer { at_ms: registry.clock.now_ms(), outcome };
+        self.0.referrer_answers.lock().put((repository.clone(), subject), answer);
         Ok(())
     }
 
@@ -189,6 +209,20 @@ impl PullThroughCache {
         }
         Ok(has_dropped)
     }
+}
+
+/// Waits some seconds for the refresh of attachments that were last compared `age` ago. A failure only makes them stale.
+pub async fn revalidate(
+    repository: &RepositoryId,
+    age: Option<Duration>,
+    refresh: impl Future<Output = UpstreamResult<()>>,
+) -> Freshness {
+    match tokio::time::timeout(REFRESH_TIMEOUT, refresh).await {
+        Ok(Ok(())) => return Freshness::Current,
+        Ok(Err(error)) => log_refresh_error(repository, &error),
+        Err(_) => {}
+    }
+    Freshness::Stale(age)
 }
 
 fn missing_manifests(

@@ -92,7 +92,10 @@ impl Registry {
         };
         let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
         match self.metadata.propose(command).await.map_err(RegistryError::from)? {
-            Response::DocumentStored { created_ms, changed_ms } => Ok(RuleTimes { created_ms, changed_ms }),
+            Response::DocumentStored { created_ms, changed_ms } => {
+                self.drop_outdated_pending_tags().await?;
+                Ok(RuleTimes { created_ms, changed_ms })
+            }
             Response::RepositoryRefused(RepositoryRefusal::DocumentExists) => Err(CacheRuleError::Exists),
             Response::RepositoryRefused(RepositoryRefusal::LimitReached) => Err(CacheRuleError::Limit),
             _ => Err(RegistryError::Unexpected.into()),

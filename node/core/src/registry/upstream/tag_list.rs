@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::fetch::{Freshness, may_ask};
 use cluster_core::state::Page;
 use macros::boxed;
 use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 
-use super::imports::may_ask;
-use super::read::{Freshness, log_refresh_error};
-use super::{PullThroughCache, UpstreamError, UpstreamResult};
+use super::running::Part;
+use super::{PullThroughCache, UpstreamError, UpstreamResult, log_refresh_error};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 
@@ -82,7 +82,7 @@ impl PullThroughCache {
         }
         let (this, registry, upstream, key) =
             (self.clone(), registry.clone(), upstream.clone(), repository.clone());
-        let work = move || async move {
+        let work = async move {
             let server = this.server(&registry, &key.registry, &upstream).await?;
             let mut tags = server.request(server.remote.tags_to_pull(&upstream.repository)).await?;
             tags.sort();
@@ -91,8 +91,7 @@ impl PullThroughCache {
             this.0.tag_lists.lock().put(key, (tags.clone(), Instant::now()));
             Ok(tags)
         };
-        let done = self.0.listings.run(&self.0.tasks, repository.clone(), work).await;
-        done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+        self.0.running.share(repository, Part::TagList, work).await
     }
 }
 

@@ -1,37 +1,40 @@
 //! Stores what caches have seen upstream: one document for each tag or digest that has a cool-down, or was deleted.
 
 use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use cluster::StateReader;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand, Response};
+use cluster_core::command::repository::DocumentCondition;
+use cluster_core::command::{ImageCommand, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RegistryDocument;
-use cluster_core::state;
+use cluster_core::plan::cool_down::{held_at, is_new};
+use cluster_core::record::{Change, EventRecord, RegistryDocument};
+use cluster_core::state::{self, tag_watch};
 use macros::boxed;
-use proto::cool_down::TagWatch;
-use proto::digest::{Algorithm, Digest};
+use parking_lot::Mutex;
+use proto::cool_down::{CoolDown, Hold, TagWatch};
+use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::name::Reference;
+use proto::name::{Reference, Tag};
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
 
-use super::manifest::ManifestFetch;
-use super::{PullThroughCache, UpstreamError};
+use super::{PullThroughCache, UpstreamError, author, missing, unless_recalled};
 use crate::registry::Registry;
 use crate::registry::error::{RegistryError, Result};
+use crate::telemetry::log::error_chain;
 
 const KIND: RegistryDocument = RegistryDocument::TagWatch;
 /// Attempts to change a document that other nodes change too.
 const MAX_ATTEMPTS: usize = 10;
 const PAGE_SIZE: usize = 50;
-/// Watches that one request may read, which takes some milliseconds.
-const MAX_SEARCHED: usize = 5000;
 
 #[derive(Default)]
 pub struct WatchMetrics {
     /// Tags that wait. Only the leader counts them.
     pub waiting: AtomicU64,
+    /// See [`cluster_core::node_report::NodeReport::stuck_tags`].
+    pub stuck: Mutex<Vec<(String, String)>>,
     /// Tags that took an image after its cool-down.
     pub released: AtomicU64,
     /// Requests for new images that a cool-down refused.
@@ -46,15 +49,6 @@ impl PullThroughCache {
     }
 }
 
-/// Ids consist of hashes, because the names can be longer than an id.
-fn hash(name: &impl ToString) -> String {
-    format!("{:.40}", Digest::of(Algorithm::Sha256, name.to_string().as_bytes()).hex())
-}
-
-fn document_id(repository: &RepositoryId, reference: &Reference) -> Result<DocumentId> {
-    format!("{}/{}", hash(&repository.name), hash(reference)).parse().map_err(|_| RegistryError::Unexpected)
-}
-
 /// Calls `visit` with each watch of a registry. Blocks.
 pub fn visit_watches(
     reader: &StateReader,
@@ -66,7 +60,7 @@ pub fn visit_watches(
         let page = state::document::documents(reader, registry, KIND, after.as_ref(), PAGE_SIZE)?;
         after = page.items.last().map(|(id, _)| id.clone());
         for (id, document) in page.items {
-            if let Ok(watch) = serde_json::from_str::<TagWatch>(&document.text) {
+            if let Some(watch) = TagWatch::parse(&document.text) {
                 visit(
                     id,
                     RepositoryId { registry: registry.clone(), name: watch.repository.clone() },
@@ -80,64 +74,82 @@ pub fn visit_watches(
     }
 }
 
+/// Stores what a fetch has seen, and announces what that changes. False: the watch has changed meanwhile.
+pub(super) async fn store(
+    registry: &Registry,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    watch: &TagWatch,
+    condition: DocumentCondition,
+) -> Result<bool> {
+    let before = registry.watch(repository, &watch.reference)?;
+    if !propose(registry, repository, watch, condition).await? {
+        return Ok(false);
+    }
+    if let (Reference::Tag(tag), Some(cool_down)) = (&watch.reference, upstream.cool_down)
+        && let Some(hold) = watch.hold_of(cool_down)
+    {
+        announce(registry, repository, tag, cool_down, before.hold_of(cool_down), hold).await;
+    }
+    Ok(true)
+}
+
+async fn propose(
+    registry: &Registry,
+    id: &RepositoryId,
+    watch: &TagWatch,
+    condition: DocumentCondition,
+) -> Result<bool> {
+    Ok(matches!(
+        registry.propose(tag_watch::command(id, watch, condition)).await?,
+        Response::DocumentStored { .. }
+    ))
+}
+
+/// Logs a release, and adds an event for an image that begins to wait.
+async fn announce(
+    registry: &Registry,
+    repository: &RepositoryId,
+    tag: &Tag,
+    cool_down: CoolDown,
+    earlier: Option<&Hold>,
+    hold: &Hold,
+) {
+    let waited = earlier.map_or(&[][..], |earlier| &earlier.waiting);
+    let has_waited = |digest: &Digest| waited.iter().any(|one| one.digest == *digest);
+    if let Some(digest) = hold.served.filter(has_waited) {
+        registry.upstreams.watch_metrics().released.fetch_add(1, Relaxed);
+        tracing::info!(%repository, %tag, %digest, "cool-down: the tag takes a new image");
+    }
+    let remains = |digest: &Digest| {
+        hold.served == Some(*digest) || hold.waiting.iter().any(|one| one.digest == *digest)
+    };
+    for digest in waited.iter().map(|one| one.digest).filter(|digest| !remains(digest)) {
+        tracing::info!(%repository, %tag, %digest, "cool-down: dropped an image that is withdrawn or outdated");
+    }
+    let Some(newest) = hold.waiting.last().filter(|newest| !has_waited(&newest.digest)) else { return };
+    tracing::info!(%repository, %tag, digest = %newest.digest, "cool-down: upstream has a new image, which waits");
+    let release_ms = newest.first_ms.saturating_add(cool_down.length_ms);
+    let change =
+        Change::TagHeld { tag: tag.clone(), served: hold.served, waiting: newest.digest, release_ms };
+    let event = EventRecord { actor: author().name, ..EventRecord::new(0, repository.clone(), change) };
+    if let Err(error) = registry.propose(ImageCommand::RecordEvent(event).into()).await {
+        tracing::warn!(%tag, reason = %error_chain(&error), "cannot record the event of a held tag");
+    }
+}
+
 impl Registry {
     /// Returns a watch by this node's state, or an empty one.
     pub fn watch(&self, repository: &RepositoryId, reference: &Reference) -> Result<TagWatch> {
         Ok(self.read_watch(repository, reference)?.0)
     }
 
-    /// Whether one of the first [`MAX_SEARCHED`] watches of a repository meets a condition.
-    pub(super) fn has_watch(
-        &self,
-        repository: &RepositoryId,
-        is_wanted: impl Fn(&TagWatch) -> bool,
-    ) -> Result<bool> {
-        let (reader, prefix) = (self.metadata.read_local()?, hash(&repository.name));
-        let mut after: DocumentId = prefix.parse().map_err(|_| RegistryError::Unexpected)?;
-        for _ in 0..MAX_SEARCHED / PAGE_SIZE {
-            let mut own =
-                state::document::documents(&reader, &repository.registry, KIND, Some(&after), PAGE_SIZE)?
-                    .items;
-            own.retain(|(id, _)| id.as_str().starts_with(&prefix));
-            if own.iter().any(|(_, document)| {
-                serde_json::from_str(&document.text).is_ok_and(|watch| is_wanted(&watch))
-            }) {
-                return Ok(true);
-            }
-            let Some((last, _)) = own.pop() else { break };
-            after = last;
-        }
-        Ok(false)
-    }
-
-    /// Also returns the condition that the watch has not changed since.
-    pub(super) fn read_watch(
+    fn read_watch(
         &self,
         repository: &RepositoryId,
         reference: &Reference,
     ) -> Result<(TagWatch, DocumentCondition)> {
-        let Some(document) =
-            self.document(&repository.registry, KIND, &document_id(repository, reference)?)?
-        else {
-            let empty = TagWatch::new(repository.name.clone(), reference.clone(), self.clock.now_ms());
-            return Ok((empty, DocumentCondition::Create));
-        };
-        let watch = serde_json::from_str(&document.text).map_err(|_| RegistryError::Unexpected)?;
-        Ok((watch, DocumentCondition::Replace(document.changed_index)))
-    }
-
-    /// False: the condition does not hold.
-    pub(super) async fn store_watch(
-        &self,
-        repository: &RepositoryId,
-        watch: &TagWatch,
-        condition: DocumentCondition,
-    ) -> Result<bool> {
-        let (registry, id) = (repository.registry.clone(), document_id(repository, &watch.reference)?);
-        let text = serde_json::to_string(watch).map_err(|_| RegistryError::Unexpected)?;
-        let put = PutRegistryDocument { registry, kind: KIND, id, text, condition, jobs: Vec::new() };
-        let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
-        Ok(matches!(self.propose(command).await?, Response::DocumentStored { .. }))
+        Ok(tag_watch::watch(&self.metadata.read_local()?, repository, reference, self.clock.now_ms())?)
     }
 
     /// Changes a watch, and returns it. Stores nothing if it stays the same.
@@ -152,7 +164,7 @@ impl Registry {
             let (before, condition) = self.read_watch(repository, reference)?;
             let mut watch = before.clone();
             change(&mut watch);
-            if watch == before || self.store_watch(repository, &watch, condition).await? {
+            if watch == before || propose(self, repository, &watch, condition).await? {
                 return Ok(watch);
             }
             self.metadata.wait_until_current().await?;
@@ -169,7 +181,7 @@ impl Registry {
         is_present: bool,
     ) -> Result<Option<u64>> {
         let now_ms = self.clock.now_ms();
-        let change = |watch: &mut TagWatch| set_presence(watch, is_present, now_ms);
+        let change = |watch: &mut TagWatch| watch.set_presence(is_present, now_ms);
         Ok(self.update_watch(repository, reference, &change).await?.missing_since_ms)
     }
 
@@ -181,11 +193,42 @@ impl Registry {
         upstream: &Upstream,
         reference: &Reference,
     ) -> Result<Option<Digest>, UpstreamError> {
-        ManifestFetch::connect(self, repository, upstream).await?.look_up(reference).await
+        let (server, name) =
+            (self.upstreams.server(self, &repository.registry, upstream).await?, &upstream.repository);
+        match server.request(server.remote.resolve_strictly(name, reference)).await {
+            Err(error) if error.is_deleted() => Ok(None),
+            Ok(None) => Ok(Some(server.request(server.remote.manifest(name, reference)).await?.digest)),
+            found => found,
+        }
     }
-}
 
-pub(super) fn set_presence(watch: &mut TagWatch, is_present: bool, now_ms: u64) {
-    watch.missing_since_ms =
-        (!is_present).then(|| watch.missing_since_ms.map_or(now_ms, |ms| ms.min(now_ms)));
+    /// Whether clients get a tag or digest before the end of its cool-down. An edge that knows only some repositories
+    /// cannot tell.
+    pub(crate) fn is_served_as_new(
+        &self,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        reference: &Reference,
+    ) -> Result<bool> {
+        let Some(cool_down) = upstream.cool_down else { return Ok(false) };
+        let watch = self.watch(repository, reference)?;
+        Ok(watch.hold_of(cool_down).is_some_and(|hold| is_new(hold, cool_down, self.clock.now_ms())))
+    }
+
+    /// Ends the wait of the image that upstream has under `reference`, and returns it. The next fetch takes it.
+    #[boxed]
+    pub async fn skip_cool_down(
+        &self,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        reference: &Reference,
+        cool_down: CoolDown,
+    ) -> Result<Digest, UpstreamError> {
+        let digest =
+            self.look_up_upstream(repository, upstream, reference).await?.ok_or_else(|| missing(upstream))?;
+        unless_recalled(self.recall_of_image(repository, &digest))?;
+        let hold = held_at(digest, cool_down, self.clock.now_ms());
+        self.update_watch(repository, reference, &|watch| watch.hold = Some(hold.clone())).await?;
+        Ok(digest)
+    }
 }

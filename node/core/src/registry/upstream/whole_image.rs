@@ -2,13 +2,13 @@
 //! a copy of what is cached would lack the rest.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::image::{Extent, Whole, whole};
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use outgoing::RemoteError;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
@@ -18,6 +18,7 @@ use proto::referrer::cosign_tags;
 use proto::upstream::Upstream;
 
 use super::Withdrawals;
+use super::running::Part;
 use super::{PullThroughCache, REFRESH_TIMEOUT, UpstreamError, UpstreamResult, is_complete};
 use crate::registry::Registry;
 use crate::registry::error::RefusableResult;
@@ -57,7 +58,7 @@ impl Registry {
         if requester == Requester::Job && upstream.import.is_some() && is_whole().await? {
             return Ok(());
         }
-        let mut fetch = std::pin::pin!(self.upstreams.join_fetch(self, repository, &upstream, image));
+        let mut fetch = self.upstreams.join_fetch(self, repository, &upstream, image);
         let fetched = match tokio::time::timeout(REFRESH_TIMEOUT, &mut fetch).await {
             Ok(fetched) => fetched,
             Err(_) if requester == Requester::Job && is_whole().await? => return Ok(()),
@@ -134,18 +135,38 @@ impl Registry {
 }
 
 impl PullThroughCache {
-    async fn join_fetch(
+    fn join_fetch(
         &self,
         registry: &Registry,
         repository: &RepositoryId,
         upstream: &Upstream,
         image: Digest,
-    ) -> UpstreamResult<()> {
+    ) -> BoxFuture<'static, UpstreamResult<()>> {
         let (this, registry, upstream) = (self.clone(), registry.clone(), upstream.clone());
-        let (key, repository) = ((repository.clone(), image), repository.clone());
-        let work = move || async move { this.fetch_parts(&registry, &repository, &upstream, image).await };
-        let done = self.0.whole_images.run(&self.0.tasks, key, work).await;
-        done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+        let id = repository.clone();
+        let work = async move { this.fetch_parts(&registry, &id, &upstream, image).await };
+        self.0.running.share(repository, Part::WholeImage(image), work)
+    }
+
+    /// Starts to fetch the other platforms of the image at which a tag is held. Upstream may delete them before the wait
+    /// ends.
+    pub(super) fn complete_held_image(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        reference: &Reference,
+    ) -> Result<()> {
+        let watch = registry.watch(repository, reference)?;
+        let hold = upstream.cool_down.and_then(|cool_down| watch.hold_of(cool_down));
+        let Some(image) = hold.filter(|hold| !hold.waiting.is_empty()).and_then(|hold| hold.served) else {
+            return Ok(());
+        };
+        let reader = registry.metadata.read_local()?;
+        if !tokio::task::block_in_place(|| registry.has_extent(&reader, repository, &image, Extent::Parts))? {
+            drop(self.join_fetch(registry, repository, upstream, image));
+        }
+        Ok(())
     }
 
     async fn fetch_parts(
@@ -197,8 +218,10 @@ impl PullThroughCache {
         if registry.stored_manifest(repository, &digest).map_err(UpstreamError::from)?.is_none() {
             let reference = Reference::Digest(digest);
             // A remembered answer does not tell a missing platform from a denied one.
-            self.0.absent.lock().pop(&(repository.clone(), reference.clone()));
-            match with_short_pauses(|| self.refresh(registry, repository, upstream, &reference)).await {
+            self.forget_missing(repository, &reference);
+            match with_short_pauses(|| self.refresh(registry, repository, upstream, &reference).map_ok(drop))
+                .await
+            {
                 Err(error) if error.is_withheld() => return Err(error),
                 fetched => unless_absent(fetched)?,
             }

@@ -1,0 +1,154 @@
+//! Chooses the cached images that make room under a quota, first those that were used longest ago. They can be fetched
+//! again. [`keep_reasons`] says which ones stay.
+
+use std::mem::discriminant;
+
+use proto::settings::Quota;
+
+use crate::command::fetched::MAX_EVICTIONS;
+use crate::command::removal::{KeepSettings, MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage};
+use crate::key::RepositoryId;
+use crate::record::Cause;
+use crate::state::image::{Addition, KeepReason, Trial, UpstreamImage, Verdict, keep_reasons};
+use crate::state::{self, StateResult};
+use crate::view::View;
+
+/// Images that are read from the state at once.
+const PAGE_SIZE: usize = 1000;
+/// Number of kept images that [`NoRoom`] names.
+const MAX_EXAMPLES: usize = 5;
+/// Images that a command names beyond those that it needs, in case parallel fetches take these first.
+const SPARE_IMAGES: usize = 16;
+
+pub struct Request<'a> {
+    pub repository: &'a RepositoryId,
+    pub addition: &'a Addition,
+    /// Whether the room of images that copies have leased counts as free.
+    pub frees_leased: bool,
+    /// `None`: the settings cannot be read, so the repository's images stay.
+    pub settings: &'a dyn Fn(&RepositoryId) -> Option<KeepSettings>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Room {
+    /// Evictions that make the room, without leased images.
+    pub needed: Vec<RemoveImage>,
+    /// The same with leased and spare images, for the command that stores the addition. `None`: they are too many for one
+    /// command, so `needed` must go first.
+    pub named: Option<Vec<RemoveImage>>,
+}
+
+impl Room {
+    /// No quota is used up.
+    pub const ENOUGH: Self = Self { needed: Vec::new(), named: Some(Vec::new()) };
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoRoom {
+    pub quota: Quota,
+    /// One image for each kind of reason.
+    pub kept: Vec<(UpstreamImage, KeepReason)>,
+}
+
+/// Reads all cached images of the cluster if a quota is used up.
+pub fn plan<V: View>(view: &V, request: &Request<'_>) -> StateResult<Result<Room, NoRoom>, V> {
+    let mut trial = Trial::new(view, request.repository, request.addition);
+    let Some(mut quota) = trial.exceeded()? else { return Ok(Ok(Room::ENOUGH)) };
+    if can_never_fit(view, request)? {
+        return Ok(Err(NoRoom { quota, kept: Vec::new() }));
+    }
+    let (mut needed, mut named, mut kept) =
+        (Vec::new(), Vec::new(), Vec::<(UpstreamImage, KeepReason)>::new());
+    // The length of `named` at which there was room.
+    let mut enough = None;
+    for image in longest_unused_first(view)? {
+        if enough.is_some_and(|enough| named.len() >= enough + SPARE_IMAGES) {
+            break;
+        }
+        let counts = trial.counts_towards(quota, &image.repository)?;
+        let Some(settings) = counts.then(|| (request.settings)(&image.repository)).flatten() else {
+            continue;
+        };
+        let eviction = match eviction_of(trial.view(), &image, settings)? {
+            Ok(eviction) => eviction,
+            // A platform goes with its index.
+            Err(None | Some(KeepReason::InIndex(_))) => continue,
+            Err(Some(reason)) => {
+                let is_new = kept.iter().all(|(_, known)| discriminant(known) != discriminant(&reason));
+                kept.extend((is_new && kept.len() < MAX_EXAMPLES).then_some((image, reason)));
+                continue;
+            }
+        };
+        match trial.evict(&eviction, request.frees_leased)? {
+            Verdict::Stays => continue,
+            Verdict::Goes if enough.is_none() => needed.push(eviction.clone()),
+            Verdict::Goes | Verdict::Leased => {}
+        }
+        named.push(eviction);
+        match trial.exceeded()? {
+            Some(other) => quota = other,
+            None => enough = enough.or(Some(named.len())),
+        }
+    }
+    let Some(enough) = enough else { return Ok(Err(NoRoom { quota, kept })) };
+    let mut manifests = 0;
+    let fits = |eviction: &RemoveImage| {
+        manifests += eviction.manifests().count();
+        manifests <= MAX_REMOVED_MANIFESTS
+    };
+    let named = Vec::from_iter(named.into_iter().take(MAX_EVICTIONS).take_while(fits));
+    Ok(Ok(Room { needed, named: (named.len() >= enough).then_some(named) }))
+}
+
+/// Whether a layer would not even fit into an empty registry.
+fn can_never_fit<V: View>(
+    view: &V,
+    Request { repository, addition, .. }: &Request<'_>,
+) -> StateResult<bool, V> {
+    let Addition::Layer { size, .. } = addition else { return Ok(false) };
+    Ok(*size > state::quota::repository_limit(view, repository, Quota::RepositoryBytes)?
+        || state::quota::prefix_limits(view, repository)?.iter().any(|(_, limit)| size > limit)
+        || *size > state::quota::limit(view, &repository.registry, Quota::Bytes)?)
+}
+
+/// Returns the command that evicts an image with everything that belongs to it, or why it stays. A lease is no reason
+/// here, because it ends by itself. `Err(None)`: the image is gone, or is an attachment. These go only with their image,
+/// or an outage or a copy that is under way would miss them.
+pub fn eviction_of<V: View>(
+    view: &V,
+    UpstreamImage { repository, digest, .. }: &UpstreamImage,
+    settings: KeepSettings,
+) -> StateResult<Result<RemoveImage, Option<KeepReason>>, V> {
+    let is_attached =
+        state::image::relations(view, repository, digest)?.is_some_and(|one| !one.subjects.is_empty());
+    let Some(found) = state::image::image(view, repository, digest)?.filter(|_| !is_attached) else {
+        return Ok(Err(None));
+    };
+    let idle_since_ms =
+        state::image::last_use_ms(view, repository, &found)?.max(found.state.untagged_ms.unwrap_or(0));
+    let image = Some(Planned {
+        idle_since_ms: Some(idle_since_ms),
+        ..Planned::with_tags(view, repository, *digest)?
+    });
+    let (repository, cause, removal) = (repository.clone(), Cause::Eviction, Removal::Delete);
+    let mut eviction = RemoveImage { repository, cause, removal, image, parts: Vec::new(), settings };
+    let reasons = keep_reasons(view, eviction.threat(), digest)?;
+    if let Some(reason) = reasons.into_iter().find(|reason| *reason != KeepReason::Leased) {
+        return Ok(Err(Some(reason)));
+    }
+    eviction.parts = Planned::parts_of(view, &eviction.repository, digest)?;
+    Ok(Ok(eviction))
+}
+
+/// Returns all images of upstream registries, the least recently used first.
+pub fn longest_unused_first<V: View>(view: &V) -> StateResult<Vec<UpstreamImage>, V> {
+    let mut images: Vec<UpstreamImage> = Vec::new();
+    loop {
+        let page = state::image::upstream_images(view, images.last(), PAGE_SIZE)?;
+        images.extend(page.items);
+        if !page.more {
+            images.sort_by_key(|image| image.last_use_ms);
+            return Ok(images);
+        }
+    }
+}
