@@ -6,10 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use tests::content::sha256;
 use tests::http::Client;
 use tests::journal::Journal;
 use tests::load::Pace;
 use tests::load::{REPOSITORY, push_image};
+use tests::principal::{DEFAULT_ACCOUNT, command_output};
+use tests::registry::Image;
+use tests::upstream::MockUpstream;
 
 use crate::network::rig::Rig;
 use crate::network::{report, size};
@@ -119,11 +123,37 @@ fn restarting_all_nodes_in_turn_loses_nothing_and_stops_no_push_for_long() {
     rig.assert_no_panics();
 }
 
+/// Moves a tag upstream, and pulls it at each node until the cache has stored it.
+fn pull_through_cache(rig: &Rig, upstream: &MockUpstream) {
+    let image = Image::new("hub/app");
+    upstream.publish("latest", &image);
+    for client in rig.clients() {
+        let get = |path: &str| client.get(path).send_until_available();
+        tests::wait_until("the cached tag", tests::cluster::CLUSTER_TIMEOUT, || {
+            get("/v2/hub/app/manifests/latest").body == image.manifest
+                && [&image.config, &image.layer]
+                    .iter()
+                    .all(|blob| get(&format!("/v2/hub/app/blobs/{}", sha256(blob))).body == **blob)
+                && get("/api/v1/images/show?image=hub/app:latest").json()["digest"] == image.digest
+        });
+    }
+}
+
 /// `tests/upgrade` sets `SHOAL_OLD_BIN` to an earlier release. Without it, the nodes are updated to the same release.
 #[test]
 fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_states() {
     let old = std::env::var_os("SHOAL_OLD_BIN").map(std::path::PathBuf::from);
-    let mut rig = Rig::start_with(3, 3, |_, options| options.binary.clone_from(&old));
+    let mut rig = Rig::start_with(3, 3, |_, options| {
+        options.binary.clone_from(&old);
+        options.arguments.push("--outgoing-networks=127.0.0.1".to_owned());
+    });
+    let upstream = MockUpstream::start();
+    for command in [
+        &format!("cache add {} --prefix hub --tag-ttl 0s", upstream.url()),
+        "quota set images-per-repository 2 --repository hub/app",
+    ] {
+        command_output(&rig.cluster.nodes[0], DEFAULT_ACCOUNT, &Vec::from_iter(command.split(' ')));
+    }
     let pushers = Pushers::start(&rig.clients(), PUSHERS);
     // Two nodes go back before the last one is updated. Without another release, that would show nothing new.
     let trial = [(0, None), (1, None), (0, old.clone()), (1, old.clone())];
@@ -132,6 +162,7 @@ fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_s
     for (node, binary) in steps {
         rig.cluster.nodes[node].options_mut().binary = binary;
         rig.cluster.nodes[node].restart();
+        pull_through_cache(&rig, &upstream);
         for leader in if old.is_some() { 0..rig.count() } else { node..node + 1 } {
             rig.cluster.make_leader(leader);
             pushers.wait_for_progress();

@@ -169,6 +169,32 @@ fn a_busy_tag_advances_and_a_deleted_image_is_dropped() {
 
 #[test]
 #[ignore = "needs faketime: tests/run"]
+fn a_tag_whose_images_upstream_deletes_too_early_is_a_problem_until_the_advice_is_followed() {
+    let mut cache = Cache::start(1);
+    let first = cache.cache("nightly");
+    cache.run("cache update hub --cool-down 8h");
+    let mut newest = cache.publish("nightly");
+    for _ in 0..4 {
+        assert_serves(&cache.root(0), "nightly", &first);
+        cache.pass(7);
+        cache.upstream.delete(&std::mem::replace(&mut newest, cache.publish("nightly")).digest);
+    }
+    assert_serves(&cache.root(0), "nightly", &first);
+    cache.pass(2);
+    let advice = || {
+        let status = cache.node().status();
+        let problem =
+            status["problems"].as_array()?.iter().find(|problem| problem["kind"] == "cool-down-stuck")?;
+        Some(problem["command"].as_str()?.strip_prefix("shoal ")?.to_owned())
+    };
+    wait_until("the problem", CLUSTER_TIMEOUT, || advice().is_some());
+    cache.run(&advice().expect("a command"));
+    assert_serves(&cache.root(0), "nightly", &newest);
+    wait_until("the problem to end", CLUSTER_TIMEOUT, || advice().is_none());
+}
+
+#[test]
+#[ignore = "needs faketime: tests/run"]
 fn new_images_are_served_with_a_warning_or_refused_until_their_release() {
     let mut cache = Cache::start(1);
     for (option, words) in [

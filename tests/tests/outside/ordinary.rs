@@ -13,6 +13,7 @@ use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
 use tests::raw::Connection;
 use tests::registry::Image;
+use tests::upstream::MockUpstream;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
@@ -105,20 +106,17 @@ fn a_tag_is_stored_last_and_serves_its_last_complete_image_in_an_outage() {
     assert_pulls(&root, "lan/app", &new[1].digest, &new[1]);
 }
 
-/// Tags are stored one after the other, so many of them leave time for a pull after the last layer.
 #[test]
-fn tags_exist_after_a_pull_that_the_background_fetch_has_overtaken() {
-    let (contents, image, ground) = (Contents::default(), Image::new("app"), Fixture::new(1, &[]));
-    ground.rule("lan", &upstream(&contents).0, None);
-    let (root, tags) = (ground.root(0), Vec::from_iter((10..70).map(|number| format!("v{number}"))));
-    for tag in &tags {
-        contents.add_image(tag, &image);
-        root.head(format!("/v2/lan/app/manifests/{tag}")).send().assert_status(200);
-    }
-    root.get("/v2/lan/app/manifests/v10").send().assert_status(200);
-    wait_until("the first tag", CLUSTER_TIMEOUT, || !stored_tags(&ground, "lan/app").is_empty());
-    assert_pulls(&root, "lan/app", "v10", &image);
-    assert_eq!(stored_tags(&ground, "lan/app"), tags);
+fn a_layer_is_downloaded_once_for_all_repositories_that_have_it_upstream() {
+    let (ground, upstream, image) = (Fixture::new(1, &[]), MockUpstream::start(), Image::new("app"));
+    ground.rule("lan", &upstream.url(), None);
+    upstream.publish("v1", &image);
+    let (root, layer) = (ground.root(0), sha256(&image.layer));
+    ["lan/a", "lan/b"].into_iter().for_each(|name| assert_pulls(&root, name, "v1", &image));
+    assert_eq!(["GET", "HEAD"].map(|method| upstream.count(method, &layer)), [1, 1]);
+    assert_eq!(stored_tags(&ground, "lan/b"), ["v1"]);
+    upstream.delete(&layer);
+    root.get(format!("/v2/lan/c/blobs/{layer}")).send().assert_status(404);
 }
 
 #[test]

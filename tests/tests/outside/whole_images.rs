@@ -1,9 +1,9 @@
 //! Tests that caches, mirrors, bundles, restores and webhooks treat an image as a whole, and keep the origin and the order
 //! of its tags. The other registry is a node, too.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use tests::cluster::CLUSTER_TIMEOUT;
@@ -264,36 +264,30 @@ fn a_copy_in_an_outage_leaves_out_a_signature_whose_layer_is_not_cached() {
 }
 
 #[test]
-fn a_check_by_a_client_that_may_push_waits_for_the_room_that_a_copy_takes() {
-    while_a_copy_fills_the_quota(|cache, _| assert!(cache.has_manifest("lan/app", "v2")));
-}
-
-#[test]
-fn a_moved_tag_waits_for_the_room_that_a_copy_takes() {
-    while_a_copy_fills_the_quota(|cache, other| {
-        let new = other.push_image("app", "v1");
-        assert_eq!(sha256(&cache.get("/v2/lan/app/manifests/v1").send().body), new.digest);
-    });
-}
-
-/// `check` gets clients of the cache and of its upstream registry.
-fn while_a_copy_fills_the_quota(check: impl Fn(&Client, &Client)) {
-    let (other, is_copying) = (other_registry(), Arc::new(AtomicBool::new(false)));
-    ["v1", "v2"].iter().for_each(|tag| _ = other.root().push_image("app", tag));
-    let flag = is_copying.clone();
+fn a_pull_does_not_wait_for_a_copy_that_fills_the_quota() {
+    let (other, is_copying, gate) =
+        (other_registry(), Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(())));
+    let old = other.root().push_image("app", "v1");
+    let (flag, held) = (is_copying.clone(), gate.clone());
     let link = link_to(&other, move |path| {
         if path.ends_with(".sig") {
             flag.store(true, Relaxed);
-            std::thread::sleep(std::time::Duration::from_secs(1));
+            drop(held.lock());
         }
         None
     });
     let ground = cache_of(&format!("http://{}", link.host()));
     run(ground.node(), &["quota", "set", "images-per-repository", "1"]);
     std::thread::scope(|scope| {
+        let _held = gate.lock();
         scope.spawn(|| run(ground.node(), &["image", "copy", "lan/app:v1", "own/app"]));
         wait_until("the copy to hold its lease", CLUSTER_TIMEOUT, || is_copying.load(Relaxed));
-        check(&ground.root(0), &other.root());
+        let new = other.root().push_image("app", "v1");
+        assert_eq!(pull(&ground.root(0), "lan/app", "v1"), Some(new.digest));
+    });
+    assert_eq!(pull(&ground.root(0), "own/app", "v1"), Some(old.digest));
+    wait_until("the excess to go", CLUSTER_TIMEOUT, || {
+        ground.node().metric("shoal_upstream_evicted_images_total") == 1
     });
 }
 
@@ -332,6 +326,25 @@ fn replicate_after_failure(status: &'static str) {
         status() == "COMPLETE" && there.has_manifest("lan/app", "v1")
     });
     assert_eq!(pull(&there, "lan/app", &second), Some(second));
+}
+
+#[test]
+fn a_held_tag_gets_its_other_platforms_and_is_not_recalled_by_name() {
+    let other = other_registry();
+    let ground = cache_of(&other.url());
+    let ([served, first, second], root) = (other.root().push_platforms("app", "v1"), ground.root(0));
+    for reference in ["v1", &first] {
+        pull(&root, "lan/app", reference).expect("the first platform");
+    }
+    ground.run("cache update lan --cool-down 3d");
+    let waiting = other.root().push_image("app", "v1");
+    assert_eq!(pull(&root, "lan/app", "v1").as_ref(), Some(&served));
+    wait_until("the other platform", CLUSTER_TIMEOUT, || {
+        ground.run("image list lan/app --parts --json").contains(&second)
+    });
+    for words in [format!("{served}  served since 20"), format!("{}  waiting since 20", waiting.digest)] {
+        ground.assert_fails("recall add lan/app:v1 --reason test --yes", &words);
+    }
 }
 
 #[test]

@@ -195,7 +195,8 @@ fn damaged_objects_are_replaced_from_a_disk_or_reported() {
 
 #[test]
 fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
-    let (server, fixture) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let (server, mut fixture) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let edge = fixture.cluster.join_edge(&[]);
     let upstream = Server::start(ServerOptions {
         arguments: vec!["--anonymous-pull".into()],
         ..ServerOptions::default()
@@ -211,6 +212,11 @@ fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
 
     *fault.lock() = Fault::Refuses("GET", "/blobs/", "403 Forbidden", "AccessDenied");
     assert!(pull().assert_status(200).body == blob);
+    let input = serde_json::json!({"repositoryName": format!("hub/{REPOSITORY}"), "layerDigest": tests::content::sha256(&blob)});
+    let url = fixture.call("GetDownloadUrlForLayer", &input)["downloadUrl"].take();
+    let (_, token) = url.as_str().and_then(|url| url.split_once("/download/")).expect("a URL");
+    assert!(node.anonymous().get(format!("/download/{token}")).send().assert_status(200).body == blob);
+    assert!(edge.root().get(path(&blob).replace("/v2/", "/v2/hub/")).send().assert_status(200).body == blob);
     *fault.lock() = Fault::None;
     server.delete(&blob_objects(&server, &blob)[0]);
     // The first pull finds the loss, and the second repairs it.
