@@ -118,7 +118,7 @@ pub struct Hold {
     pub start_ms: u64,
     /// Image that clients get.
     pub served: Option<Digest>,
-    /// Time from the first to the last sighting of the served image, if upstream had replaced it before its release.
+    /// The [`Sighting::lasted_ms`] of the served image, as of its release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lasted_ms: Option<u64>,
     /// Since when images have waited without a release.
@@ -146,6 +146,9 @@ pub struct Sighting {
     pub last_ms: u64,
     /// Whether upstream's tag has moved on.
     pub is_replaced: bool,
+    /// Time from its first sighting to that of the image which has replaced it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lasted_ms: Option<u64>,
 }
 
 /// Deletions after upstream that a cache has made in one day.

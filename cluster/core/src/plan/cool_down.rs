@@ -54,7 +54,7 @@ pub fn decide(
     let taken = if hold.new_since_ms.is_some() { current } else { released(&hold, cool_down, now_ms) };
     if let Some(taken) = taken.and_then(|position| hold.waiting.drain(..=position).next_back()) {
         (hold.served, hold.held_since_ms) = (Some(taken.digest), Some(now_ms));
-        hold.lasted_ms = taken.is_replaced.then(|| lasted_ms(&taken));
+        hold.lasted_ms = taken.lasted_ms;
     }
     hold.held_since_ms =
         hold.waiting.first().map(|first| hold.held_since_ms.unwrap_or(first.first_ms).min(now_ms));
@@ -106,19 +106,22 @@ fn observe(waiting: &mut Vec<Sighting>, digest: Digest, now_ms: u64) {
         first_ms = earlier.first_ms + if earlier.is_replaced { now_ms - earlier.last_ms } else { 0 };
         waiting.truncate(position);
     }
-    waiting.iter_mut().for_each(|sighting| sighting.is_replaced = true);
-    waiting.push(Sighting { digest, first_ms, last_ms: now_ms, is_replaced: false });
-}
-
-/// Counts only the time that checks have confirmed, so an outage makes no image look long-lived.
-fn lasted_ms(sighting: &Sighting) -> u64 {
-    sighting.last_ms.saturating_sub(sighting.first_ms)
+    for current in waiting.iter_mut().filter(|sighting| !sighting.is_replaced) {
+        (current.is_replaced, current.lasted_ms) = (true, Some(now_ms - current.first_ms));
+    }
+    waiting.push(Sighting { digest, first_ms, last_ms: now_ms, is_replaced: false, lasted_ms: None });
 }
 
 /// Early is within a day, and within half the time that the served image lasted. So a nightly tag keeps its pace.
 fn is_replaced_early(sighting: &Sighting, hold: &Hold) -> bool {
-    sighting.is_replaced
-        && lasted_ms(sighting) < hold.lasted_ms.map_or(DAY_MS, |usual_ms| DAY_MS.min(usual_ms / 2))
+    // Only this time is confirmed by checks, so an outage does not add to it.
+    let confirmed_ms = sighting.last_ms.saturating_sub(sighting.first_ms);
+    let keeps_pace = |usual_ms: u64| {
+        // A much longer time than usual is that of an outage.
+        sighting.lasted_ms.filter(|ms| *ms <= usual_ms.saturating_mul(2)).unwrap_or(confirmed_ms)
+            >= usual_ms / 2
+    };
+    sighting.is_replaced && confirmed_ms < DAY_MS && !hold.lasted_ms.is_some_and(keeps_pace)
 }
 
 /// Returns the position of the image that the tag takes now.

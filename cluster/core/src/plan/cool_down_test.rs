@@ -120,6 +120,17 @@ fn later_builds_of_a_nightly_tag_lag_by_one_cool_down_and_a_short_one_is_skipped
 }
 
 #[test]
+fn a_busy_tag_keeps_its_pace_if_only_some_builds_are_seen_twice_but_not_after_a_long_outage() {
+    let mut tag = Timeline::held();
+    for build in 1..=30 {
+        tag.upstream(12 * build..12 * build + if build % 3 == 0 { 12 } else { 1 }, 100 + build);
+    }
+    assert_eq!(Vec::from_iter(tag.moves.iter().map(|(_, image)| *image)), Vec::from_iter(107..=124));
+    tag.upstream(372..374, BAD).upstream(500..600, FIX);
+    assert_eq!(tag.moves[18..], [(372, 125), (500, 130), (572, FIX)]);
+}
+
+#[test]
 fn a_tag_whose_images_are_deleted_before_their_release_is_stuck() {
     let (mut tag, mut stuck_days) = (Timeline::held(), Vec::new());
     for day in 1..=11 {
