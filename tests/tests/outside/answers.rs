@@ -196,6 +196,22 @@ fn a_push_below_the_prefix_works_whether_the_other_registry_answers_or_not() {
 }
 
 #[test]
+fn an_adopted_tag_asks_the_new_registry_and_keeps_its_image_if_a_layer_is_missing_there() {
+    let (ground, [first, second]) = (Fixture::new(1, &[]), [(); 2].map(|()| MockUpstream::start()));
+    let [old, new] = [(); 2].map(|()| Image::new("lan/app"));
+    first.publish("v1", &old);
+    second.publish("v1", &new);
+    second.delete(&sha256(&new.layer));
+    ground.run(&format!("cache add {} --prefix lan", first.url()));
+    ground.run("cache refresh lan/app:v1");
+    ground.run("cache remove lan");
+    ground.run(&format!("cache add {} --prefix lan --adopt", second.url()));
+    let pull = || ground.root(0).get("/v2/lan/app/manifests/v1").send().body;
+    assert!(pull() == new.manifest);
+    wait_until("the last complete image", CLUSTER_TIMEOUT, || pull() == old.manifest);
+}
+
+#[test]
 fn a_tag_whose_layers_arrive_after_the_removal_of_its_cache_follows_upstream_when_that_is_added_again() {
     let (ground, upstream) = (Fixture::new(1, &[]), MockUpstream::start());
     let (add, root) = (format!("cache add {} --prefix lan --tag-ttl 0s", upstream.url()), ground.root(0));

@@ -1,8 +1,11 @@
 //! Chooses the cached images that make room under a quota, first those that were used longest ago. They can be fetched
 //! again. [`keep_reasons`] says which ones stay.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 
+use proto::digest::Digest;
+use proto::image_manifests::entries;
 use proto::settings::Quota;
 
 use crate::command::fetched::MAX_EVICTIONS;
@@ -15,6 +18,8 @@ use crate::view::View;
 
 /// Images that are read from the state at once.
 const PAGE_SIZE: usize = 1000;
+/// Images that are read for one layer.
+const MAX_PARENTS: usize = 16;
 /// Number of kept images that [`NoRoom`] names.
 const MAX_EXAMPLES: usize = 5;
 /// Images that a command names beyond those that it needs, in case parallel fetches take these first.
@@ -54,8 +59,17 @@ pub struct NoRoom {
 pub fn plan<V: View>(view: &V, request: &Request<'_>) -> StateResult<Result<Room, NoRoom>, V> {
     let mut trial = Trial::new(view, request.repository, request.addition);
     let Some(mut quota) = trial.exceeded()? else { return Ok(Ok(Room::ENOUGH)) };
-    if can_never_fit(view, request)? {
-        return Ok(Err(NoRoom { quota, kept: Vec::new() }));
+    // Nothing is evicted for a part of an image whose rest cannot follow.
+    match request.addition {
+        Addition::Layer { digest, size } => {
+            let rest = size_of_other_layers(view, request.repository, digest)?;
+            if can_never_fit(view, request.repository, size.saturating_add(rest))? {
+                return Ok(Err(NoRoom { quota, kept: Vec::new() }));
+            }
+            trial.reserve(0, rest);
+        }
+        Addition::Manifest { needs_platform: true, .. } => trial.reserve(1, 0),
+        Addition::Manifest { .. } | Addition::Attachment { .. } | Addition::Nothing => {}
     }
     let (mut needed, mut named, mut kept) =
         (Vec::new(), Vec::new(), Vec::<(UpstreamImage, KeepReason)>::new());
@@ -91,24 +105,39 @@ pub fn plan<V: View>(view: &V, request: &Request<'_>) -> StateResult<Result<Room
         }
     }
     let Some(enough) = enough else { return Ok(Err(NoRoom { quota, kept })) };
+    let named = for_one_command(named);
+    Ok(Ok(Room { needed, named: (named.len() >= enough).then_some(named) }))
+}
+
+fn for_one_command(evictions: Vec<RemoveImage>) -> Vec<RemoveImage> {
     let mut manifests = 0;
     let fits = |eviction: &RemoveImage| {
         manifests += eviction.manifests().count();
         manifests <= MAX_REMOVED_MANIFESTS
     };
-    let named = Vec::from_iter(named.into_iter().take(MAX_EVICTIONS).take_while(fits));
-    Ok(Ok(Room { needed, named: (named.len() >= enough).then_some(named) }))
+    evictions.into_iter().take(MAX_EVICTIONS).take_while(fits).collect()
 }
 
-/// Whether a layer would not even fit into an empty registry.
-fn can_never_fit<V: View>(
-    view: &V,
-    Request { repository, addition, .. }: &Request<'_>,
-) -> StateResult<bool, V> {
-    let Addition::Layer { size, .. } = addition else { return Ok(false) };
-    Ok(*size > state::quota::repository_limit(view, repository, Quota::RepositoryBytes)?
-        || state::quota::prefix_limits(view, repository)?.iter().any(|(_, limit)| size > limit)
-        || *size > state::quota::limit(view, &repository.registry, Quota::Bytes)?)
+/// Whether so many bytes would not even fit into an empty registry.
+fn can_never_fit<V: View>(view: &V, repository: &RepositoryId, size: u64) -> StateResult<bool, V> {
+    Ok(size > state::quota::repository_limit(view, repository, Quota::RepositoryBytes)?
+        || state::quota::prefix_limits(view, repository)?.iter().any(|(_, limit)| size > *limit)
+        || size > state::quota::limit(view, &repository.registry, Quota::Bytes)?)
+}
+
+/// Returns the bytes that an image with this layer lacks besides it. Of several images, the one that lacks the fewest counts.
+fn size_of_other_layers<V: View>(view: &V, id: &RepositoryId, layer: &Digest) -> StateResult<u64, V> {
+    let mut sizes = Vec::new();
+    for image in state::image::manifests_containing(view, id, layer, MAX_PARENTS)? {
+        let Some((manifest, _)) = state::image::parsed(view, id, &image)? else { continue };
+        let mut missing = BTreeSet::from_iter(state::image::missing_layers(view, id, &image)?);
+        let others = entries(&manifest)
+            .blobs
+            .into_iter()
+            .filter(|blob| blob.digest != *layer && missing.remove(&blob.digest));
+        sizes.push(others.fold(0_u64, |sum, blob| sum.saturating_add(blob.size)));
+    }
+    Ok(sizes.into_iter().min().unwrap_or(0))
 }
 
 /// Returns the command that evicts an image with everything that belongs to it, or why it stays. A lease is no reason

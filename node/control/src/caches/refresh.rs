@@ -41,7 +41,7 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
     if let Some(reason) = &skip_cool_down {
         skip(control, actor, (&repository, &reference), &upstream, reason).await?;
     }
-    upstreams.forget_missing(&repository, &reference);
+    upstreams.forget_missing(&repository, &upstream, &reference);
     let Reference::Tag(tag) = &reference else {
         upstreams.refresh(registry, &repository, &upstream, &reference).await.map_err(failed)?;
         let digest = reference.to_string();

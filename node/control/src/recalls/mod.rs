@@ -233,7 +233,7 @@ async fn images_of_tag(
     if let Some(pending) = state::pending_tag::pending_tag(&reader, repository, tag)?
         && let Some(manifest) = state::manifest::manifest(&reader, repository, &pending.digest)?
     {
-        images.push((pending.digest, format!("arriving since {}", time(manifest.pushed_ms))));
+        images.push((pending.digest, format!("pending since {}", time(manifest.pushed_ms))));
     }
     let watch = registry.watch(repository, &Reference::Tag(tag.clone()))?;
     if let Some(hold) = upstream.cool_down.and_then(|cool_down| watch.hold_of(cool_down)) {

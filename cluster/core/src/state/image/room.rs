@@ -29,6 +29,8 @@ pub enum Addition {
         digest: Digest,
         subject: Option<Digest>,
         layers: BTreeSet<Digest>,
+        /// An index of which no entry is here.
+        needs_platform: bool,
     },
     Layer {
         digest: Digest,
@@ -49,7 +51,11 @@ impl Addition {
             Fetched::Manifest(fetched) => {
                 let put = &fetched.manifest;
                 let layers = put.foreign_layers.iter().chain(&put.children).copied().collect();
-                Self::Manifest { digest: put.digest, subject: put.subject, layers }
+                let mut needs_platform = !put.children.is_empty();
+                for entry in &put.children {
+                    needs_platform = needs_platform && !is_active(view, &put.repository, entry)?;
+                }
+                Self::Manifest { digest: put.digest, subject: put.subject, layers, needs_platform }
             }
             Fetched::Layer(commit) => Self::Layer { digest: commit.digest, size: commit.size },
             Fetched::SharedLayer { digest, .. } => {
@@ -82,11 +88,18 @@ pub struct Trial<'a, V> {
     addition: &'a Addition,
     /// Manifests that the addition belongs to. Read with the first eviction.
     needed: Option<BTreeSet<Digest>>,
+    /// Further manifests and bytes that must fit.
+    reserved: (u64, u64),
 }
 
 impl<'a, V: View> Trial<'a, V> {
     pub fn new(view: &'a V, repository: &'a RepositoryId, addition: &'a Addition) -> Self {
-        Self { view: StagedView::new(view), repository, addition, needed: None }
+        Self { view: StagedView::new(view), repository, addition, needed: None, reserved: (0, 0) }
+    }
+
+    /// Also asks for room for what must follow the addition before its image can be pulled.
+    pub fn reserve(&mut self, manifests: u64, bytes: u64) {
+        self.reserved = (manifests, bytes);
     }
 
     /// Returns the state after the evictions so far.
@@ -114,6 +127,7 @@ impl<'a, V: View> Trial<'a, V> {
             Addition::Attachment { size, .. } => (1, *size),
             Addition::Nothing => (0, 0),
         };
+        let (images, bytes) = (images + self.reserved.0, bytes.saturating_add(self.reserved.1));
         let counts = |added: u64| added > 0 || *self.addition == Addition::Nothing;
         if counts(images)
             && active_images(view, id)? + images > quota::repository_limit(view, id, Quota::Images)?

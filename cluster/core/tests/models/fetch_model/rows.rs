@@ -330,6 +330,21 @@ fn nothing_is_evicted_unless_that_makes_room() {
 }
 
 #[test]
+fn nothing_is_evicted_for_an_image_that_cannot_fit_whole() {
+    let (mut world, old) = cached();
+    world.set_quota(Quota::Images, 1);
+    let platform = world.image(2, 3);
+    let index = world.index(&[(platform, "amd64")]);
+    world.publish("a", index);
+    assert_eq!((world.pull("a"), world.stored("a")), (None, Some(old)));
+
+    world.set_quota(Quota::Images, 2);
+    world.set_quota(Quota::RepositoryBytes, 2 * LAYER_SIZE - 1);
+    world.publish("a", platform);
+    assert_eq!((world.pull("a"), world.stored("a")), (Some(platform), Some(old)));
+}
+
+#[test]
 fn only_a_layer_that_was_fetched_from_the_same_server_can_be_shared() {
     let (mut world, _) = cached();
     let own = world.image(2, 3);

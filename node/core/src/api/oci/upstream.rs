@@ -55,8 +55,11 @@ pub(super) async fn forward(
     let is_about_age =
         |warning: &HeaderValue| warning.to_str().is_ok_and(|text| text.contains(NEW_IMAGE_WARNING));
     // Without another warning, the other node has compared the content with upstream.
-    let (cache, now_ms) = (&request.state.registry.upstreams, request.state.registry.clock.now_ms());
-    if response.status().is_success() && response.headers().get_all(header::WARNING).iter().all(is_about_age)
+    let registry = &request.state.registry;
+    let (cache, now_ms) = (&registry.upstreams, registry.clock.now_ms());
+    if response.status().is_success()
+        && response.headers().get_all(header::WARNING).iter().all(is_about_age)
+        && let Some(upstream) = registry.upstream_of(repository)?
     {
         let digest =
             response.headers().get(CONTENT_DIGEST).and_then(|digest| digest.to_str().ok()?.parse().ok());
@@ -65,7 +68,7 @@ pub(super) async fn forward(
                 cache.record_forwarded_referrers(repository, subject, now_ms)
             }
             (Checked::Content, Some(Reference::Tag(tag)), Some(digest)) => {
-                cache.record_forwarded_tag(repository, tag, digest, now_ms)
+                cache.record_forwarded_tag(repository, &upstream, tag, digest, now_ms)
             }
             _ => {}
         }

@@ -248,7 +248,7 @@ struct Inner {
     ttl: Duration,
     servers: Mutex<LruCache<ServerKey, Server>>,
     /// The last answers about tags, and about digests that upstream lacks.
-    answers: Mutex<LruCache<(RepositoryId, Reference), Answer>>,
+    answers: Mutex<LruCache<AnswerKey, Answer>>,
     /// The last answers about the referrers of images. An empty list counts as missing.
     referrer_answers: Mutex<LruCache<(RepositoryId, Digest), Answer>>,
     /// When a registry, by its URL, last let a client wait in vain that was about to push.
@@ -259,6 +259,16 @@ struct Inner {
     crowded: Mutex<Option<(Instant, CrowdedCache)>>,
     watch_metrics: watch::WatchMetrics,
     imports: layer::LayerImports,
+}
+
+/// Has the URL, because the answers of a removed cache say nothing about the next one.
+#[derive(PartialEq, Eq, Hash)]
+struct AnswerKey(RepositoryId, String, Reference);
+
+impl AnswerKey {
+    fn new(repository: &RepositoryId, upstream: &Upstream, reference: Reference) -> Self {
+        Self(repository.clone(), upstream.url.clone(), reference)
+    }
 }
 
 impl PullThroughCache {
@@ -281,14 +291,22 @@ impl PullThroughCache {
     }
 
     /// Records that another node has answered a read of a tag with `image`. That counts once the stored tag names it.
-    pub fn record_forwarded_tag(&self, repository: &RepositoryId, tag: &Tag, image: Digest, at_ms: u64) {
+    pub fn record_forwarded_tag(
+        &self,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        tag: &Tag,
+        image: Digest,
+        at_ms: u64,
+    ) {
         let answer = Answer { at_ms, outcome: Outcome::Forwarded(image) };
-        self.0.answers.lock().put((repository.clone(), Reference::Tag(tag.clone())), answer);
+        self.0.answers.lock().put(AnswerKey::new(repository, upstream, Reference::Tag(tag.clone())), answer);
     }
 
     /// Lets the next request ask upstream for an image that was missing there a moment ago.
-    pub fn forget_missing(&self, repository: &RepositoryId, reference: &Reference) {
-        let (mut answers, key) = (self.0.answers.lock(), (repository.clone(), reference.clone()));
+    pub fn forget_missing(&self, repository: &RepositoryId, upstream: &Upstream, reference: &Reference) {
+        let (mut answers, key) =
+            (self.0.answers.lock(), AnswerKey::new(repository, upstream, reference.clone()));
         if answers.peek(&key).is_some_and(|answer| answer.outcome == Outcome::Missing) {
             answers.pop(&key);
         }

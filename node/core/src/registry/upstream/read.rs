@@ -17,7 +17,9 @@ use proto::upstream::Upstream;
 use super::imports::can_do_without;
 use super::runner::{ReadOptions, Resolved, Run};
 use super::running::Part;
-use super::{PullThroughCache, UpstreamError, UpstreamResult, Withdrawals, log_refresh_error, missing};
+use super::{
+    AnswerKey, PullThroughCache, UpstreamError, UpstreamResult, Withdrawals, log_refresh_error, missing,
+};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 
@@ -195,7 +197,11 @@ async fn run_to_end(mut run: Run<'_>) -> UpstreamResult<Resolved> {
             _ => None,
         };
         if let Some(outcome) = outcome {
-            cache.0.answers.lock().put((repository.clone(), reference.clone()), Answer { at_ms, outcome });
+            cache
+                .0
+                .answers
+                .lock()
+                .put(AnswerKey::new(repository, upstream, reference.clone()), Answer { at_ms, outcome });
         }
         if !done.as_ref().is_err_and(UpstreamError::is_outage) {
             cache.0.silent.lock().pop(&upstream.url);

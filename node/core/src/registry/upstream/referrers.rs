@@ -140,7 +140,7 @@ impl PullThroughCache {
         for (part, tags) in read().map_err(UpstreamError::from)? {
             self.refresh_referrers(registry, repository, upstream, part, Withdrawals::Always).await?;
             for tag in BTreeSet::from_iter(tags.into_iter().map(|(tag, _)| tag).chain(cosign_tags(&part))) {
-                self.forget_missing(repository, &Reference::Tag(tag.clone()));
+                self.forget_missing(repository, upstream, &Reference::Tag(tag.clone()));
                 match self.fetch_tag(registry, repository, upstream, &tag).await {
                     Err(error) if error.is_missing() => {
                         _ = self

@@ -17,7 +17,7 @@ use proto::upstream::{Upstream, index_entries};
 
 use super::runner::{ReadOptions, Resolved, Run};
 use super::running::Part;
-use super::{PullThroughCache, UpstreamError, UpstreamResult, store, unless_recalled};
+use super::{AnswerKey, PullThroughCache, UpstreamError, UpstreamResult, store, unless_recalled};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 use crate::registry::push::ManifestRefusal;
@@ -88,11 +88,9 @@ impl PullThroughCache {
             (registry.clone(), repository.clone(), upstream.clone(), tag.clone());
         let work = async move {
             let fetched = fetch_needed(&registry, &id, &upstream, &name, image).await;
-            // Upstream may have lost parts of an image during its cool-down.
-            let is_interrupted = fetched.as_ref().is_err_and(|error| {
-                error.is_outage() || (error.is_missing() && upstream.cool_down.is_some())
-            });
-            end_answer(&registry, &id, &name, image, is_interrupted).map_err(UpstreamError::from)?;
+            let is_interrupted = fetched.as_ref().is_err_and(|error| error.is_outage() || error.is_missing());
+            end_answer(&registry, &id, &upstream, &name, image, is_interrupted)
+                .map_err(UpstreamError::from)?;
             fetched.inspect_err(|error| log_failure(&id, image, error))
         };
         self.0.running.share(repository, Part::PendingTag(tag.clone(), image), work)
@@ -149,6 +147,7 @@ async fn awaited(
 fn end_answer(
     registry: &Registry,
     id: &RepositoryId,
+    upstream: &Upstream,
     tag: &Tag,
     image: Digest,
     is_interrupted: bool,
@@ -157,7 +156,8 @@ fn end_answer(
     {
         return Ok(());
     }
-    let (mut answers, key) = (registry.upstreams.0.answers.lock(), (id.clone(), Reference::Tag(tag.clone())));
+    let (mut answers, key) =
+        (registry.upstreams.0.answers.lock(), AnswerKey::new(id, upstream, Reference::Tag(tag.clone())));
     match answers.peek_mut(&key) {
         Some(answer) if ![Outcome::Names(image), Outcome::Interrupted(image)].contains(&answer.outcome) => {}
         Some(answer) if is_interrupted => answer.outcome = Outcome::Interrupted(image),
@@ -192,9 +192,9 @@ async fn store_again(
 }
 
 /// Outages and a lack of room are logged elsewhere.
-fn log_failure(repository: &RepositoryId, digest: Digest, error: &Arc<UpstreamError>) {
+pub(super) fn log_failure(repository: &RepositoryId, digest: Digest, error: &Arc<UpstreamError>) {
     if !error.is_outage() && !error.is_storage_failure() {
-        tracing::warn!(%repository, %digest, reason = %error_chain(error), "could not fetch all layers of an image");
+        tracing::warn!(%repository, %digest, reason = %error_chain(error), "could not fetch all parts of an image");
     }
 }
 

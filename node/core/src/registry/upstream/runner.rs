@@ -18,7 +18,7 @@ use proto::manifest::Manifest;
 use proto::name::Reference;
 use proto::upstream::Upstream;
 
-use super::{UpstreamError, missing, store, watch};
+use super::{AnswerKey, UpstreamError, missing, store, watch};
 use crate::registry::Registry;
 use crate::registry::error::{RegistryError, Result};
 use crate::registry::pull::{FoundManifest, find_in};
@@ -69,8 +69,9 @@ impl<'a> Run<'a> {
         options: ReadOptions,
     ) -> Self {
         let cache = &registry.upstreams;
-        let answers =
-            Answers::new(cache.0.answers.lock().get(&(repository.clone(), reference.clone())).copied());
+        let answers = Answers::new(
+            cache.0.answers.lock().get(&AnswerKey::new(repository, upstream, reference.clone())).copied(),
+        );
         let tag_ttl = cache.ttl(upstream);
         Self {
             registry,

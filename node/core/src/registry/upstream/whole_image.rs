@@ -18,6 +18,7 @@ use proto::referrer::cosign_tags;
 use proto::upstream::Upstream;
 
 use super::Withdrawals;
+use super::rest::log_failure;
 use super::running::Part;
 use super::{PullThroughCache, REFRESH_TIMEOUT, UpstreamError, UpstreamResult, is_complete};
 use crate::registry::Registry;
@@ -164,7 +165,12 @@ impl PullThroughCache {
         };
         let reader = registry.metadata.read_local()?;
         if !tokio::task::block_in_place(|| registry.has_extent(&reader, repository, &image, Extent::Parts))? {
-            drop(self.join_fetch(registry, repository, upstream, image));
+            let (fetch, repository) =
+                (self.join_fetch(registry, repository, upstream, image), repository.clone());
+            self.0
+                .running
+                .tasks
+                .spawn(fetch.inspect_err(move |error| log_failure(&repository, image, error)));
         }
         Ok(())
     }
@@ -218,7 +224,7 @@ impl PullThroughCache {
         if registry.stored_manifest(repository, &digest).map_err(UpstreamError::from)?.is_none() {
             let reference = Reference::Digest(digest);
             // A remembered answer does not tell a missing platform from a denied one.
-            self.forget_missing(repository, &reference);
+            self.forget_missing(repository, upstream, &reference);
             match with_short_pauses(|| self.refresh(registry, repository, upstream, &reference).map_ok(drop))
                 .await
             {
