@@ -21,7 +21,7 @@ const ALLOWED_USES: [(&str, &[&str]); 16] = [
     ("registry", &["adapters", "authority", "cluster_clock", "telemetry"]),
     ("edge", &["adapters", "auth", "authority", "http", "registry", "tasks", "telemetry"]),
     ("images", &["auth", "authority", "registry"]),
-    ("layers", &["auth", "images", "registry", "telemetry"]),
+    ("layers", &["auth", "authority", "images", "registry", "telemetry"]),
     ("api", &["adapters", "auth", "authority", "http", "images", "layers", "registry", "telemetry"]),
     (
         "app",

@@ -329,7 +329,7 @@ fn what_is_set_of_a_repository_keeps_its_bytes_and_takes_version_2() {
 #[test]
 fn another_version_is_refused() {
     assert!(matches!(LinkRecord::decode(&[]), Err(RecordError::Empty)));
-    assert!(matches!(LinkRecord::decode(&[3, 8, 1]), Err(RecordError::UnknownVersion(3))));
+    assert!(matches!(LinkRecord::decode(&[4, 8, 1]), Err(RecordError::UnknownVersion(4))));
     assert!(matches!(LinkRecord::decode(&[1, 255]), Err(RecordError::InvalidMessage(_))));
     assert!(matches!(TagRecord::decode(&[1]), Err(RecordError::InvalidField("digest"))));
 }

@@ -14,7 +14,7 @@ use proto::settings::Quota;
 use super::{PullThroughCache, author};
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
-use crate::registry::removal::keep_settings;
+use crate::registry::keep_settings;
 
 /// Time for which a fetch without room is reported.
 const CROWDED_TIME: Duration = Duration::from_secs(3600);
