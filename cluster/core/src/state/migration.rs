@@ -17,7 +17,7 @@ use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
 /// runs of jobs, which will end as lost.
-const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZz7NBHQwdDaUGRPgKASOJeWVEY324FxX";
+const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZz789NBHQwdDaUGRPgKASOJeWVEY324FxX";
 /// First bytes of the keys that belong to Raft or to the old nodes, such as join tokens and copies.
 const DROPPED_KINDS: &[u8] = b"\0knjyhvu156";
 
@@ -185,6 +185,18 @@ mod tests {
         }
         let migrated = migrate_value(key::LOG_TIME, vec![7], [9; 16]).unwrap();
         assert_eq!(migrated, Some(vec![7]));
+    }
+
+    #[test]
+    fn every_kind_of_key_is_known() {
+        let table = include_str!("../key/mod.rs").lines().filter_map(|line| line.strip_prefix("//! "));
+        let rows = table.filter(|line| line.as_bytes().get(1) == Some(&b' ') && line.len() > 12);
+        let kinds = rows.map(|line| line.as_bytes()[0]).filter(u8::is_ascii_alphanumeric);
+        // The keys of the cluster are known by their whole name.
+        for kind in kinds.filter(|kind| *kind != b'c') {
+            let migrated = migrate_value(&[kind, 1], vec![7], [9; 16]);
+            assert!(!matches!(migrated, Err(MigrationError::Unknown(_))), "{}", char::from(kind));
+        }
     }
 
     #[test]
