@@ -42,6 +42,24 @@ fn any_replica() -> impl Strategy<Value = RecordReplica> {
     )
 }
 
+fn any_fetched() -> impl Strategy<Value = ImageCommand> {
+    (any_manifest(), any_digest()).prop_map(|(manifest, digest)| {
+        let evictions =
+            vec![RemoveImage::of_user(manifest.repository.clone(), Some(digest), Removal::Delete)];
+        let fetched = FetchedManifest {
+            manifest,
+            needs: vec![digest],
+            attestations: Vec::new(),
+            complete: vec![digest; 2],
+        };
+        ImageCommand::StoreFetched(StoreFetched {
+            content: Fetched::Manifest(fetched),
+            source: Source::Cache(None),
+            evictions,
+        })
+    })
+}
+
 pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageCommand> {
     let dialect = prop::sample::select(vec![PushRules::Oci, PushRules::Ecr, PushRules::Upstream]);
     let target = prop::sample::select(vec![StorageClass::Active, StorageClass::Archived]);
@@ -56,21 +74,7 @@ pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageComm
             rules: dialect,
             provenance: None
         })),
-        (any_manifest(), any_digest()).prop_map(|(manifest, digest)| {
-            let evictions =
-                vec![RemoveImage::of_user(manifest.repository.clone(), Some(digest), Removal::Delete)];
-            let fetched = FetchedManifest {
-                manifest,
-                needs: vec![digest],
-                attestations: Vec::new(),
-                complete: vec![digest; 2],
-            };
-            ImageCommand::StoreFetched(StoreFetched {
-                content: Fetched::Manifest(fetched),
-                source: Source::Cache(None),
-                evictions,
-            })
-        }),
+        any_fetched(),
         (any_repository(), name).prop_map(|(repository, image)| ImageCommand::Delete { repository, image }),
         (any_repository(), any_digest())
             .prop_map(|(repository, digest)| ImageCommand::DeleteManifest { repository, digest }),

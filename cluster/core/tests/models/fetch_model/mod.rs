@@ -27,7 +27,7 @@ enum Task {
     /// With true, for a copy: it leases the image, and fetches all platforms.
     Read(Box<Run>, bool),
     /// The command is planned before it is applied.
-    Layer(usize, Digest, Option<Command>),
+    Layer(usize, Digest, Option<Box<Command>>),
 }
 
 struct Model {
@@ -128,10 +128,10 @@ impl Model {
             Task::Layer(_, layer, None) if self.world.is_down || self.world.has_layer(&layer) => {}
             Task::Layer(node, layer, None) => {
                 let command = self.world.layer_command(&self.world.views[node], layer);
-                self.tasks.extend(command.map(|command| Task::Layer(node, layer, Some(command))));
+                self.tasks.extend(command.map(|command| Task::Layer(node, layer, Some(Box::new(command)))));
             }
             Task::Layer(node, layer, Some(command)) => {
-                if !matches!(self.world.apply(command), Response::FetchedStored { .. }) {
+                if !matches!(self.world.apply(*command), Response::FetchedStored { .. }) {
                     self.world.views[node] = self.world.state.clone();
                     self.tasks.push(Task::Layer(node, layer, None));
                 }
