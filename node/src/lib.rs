@@ -97,7 +97,7 @@ pub fn run(commit: &str) -> ExitCode {
         Ok(config) => config,
         Err(mistakes) => return fail(2, &mistakes.to_string()),
     };
-    node_core::telemetry::log::start(config.log_format);
+    runtime::telemetry::log::start(config.log_format);
     exit_code(app::run(config, *flags))
 }
 

@@ -4,6 +4,7 @@
 mod bucket;
 
 use crate::documents::{Document, Fields, Format, Stored, field, stored_as_json};
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
@@ -16,10 +17,10 @@ use proto::upstream::upstream_url;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use store::credential;
+use store::credential::StoredCredential;
 
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::credential::{self, StoredCredential};
 use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::CreatePullThroughCacheRule;
@@ -109,7 +110,7 @@ pub(crate) async fn seal_login(
         ));
     }
     let stored =
-        credential::seal(&control.registry.outbound.secrets, (registry, &id), Some(server), login).await?;
+        credential::seal(&control.store.outbound().secrets, registry, &id, Some(server), login).await?;
     Ok((id, stored))
 }
 

@@ -3,16 +3,14 @@
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand};
-use cluster_core::command::{JobChange, JobCommand};
+use cluster_core::command::{Command, JobChange, JobCommand, RepositoryCommand};
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use proto::admin::event::EventInfo;
 use proto::admin::integration::DeadLetter;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
-
-use node_core::registry::{RegistryError, RegistryResult as Result};
+use store::{RegistryError, RegistryResult as Result};
 
 use crate::job_run::clock::due_ms;
 

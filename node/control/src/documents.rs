@@ -8,13 +8,13 @@ mod edit;
 mod fields;
 mod patch;
 
+use auth::actor::Actor;
 use cluster_core::command::repository::{
     DocumentCondition, PutRegistryDocument, RepositoryCommand, RepositoryRefusal,
 };
 use cluster_core::command::{Author, Command, Response};
 use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
 use cluster_core::state::document;
-use node_core::auth::actor::Actor;
 use proto::admin::setting::Difference;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -92,7 +92,8 @@ macro_rules! stored_as_text {
     };
 }
 
-pub(crate) use {stored_as_json, stored_as_text};
+pub(crate) use stored_as_json;
+pub(crate) use stored_as_text;
 
 /// A document with its name and times.
 #[derive(Clone, Debug)]

@@ -1,23 +1,23 @@
 //! Reasons why an operation fails. Each API has one table that turns them into its responses.
 
+use std::fmt::Display;
+
+use auth::AuthError;
+use auth::actor::{AccessError, MissingPermission};
+use cluster::{ProposeError, ReadError, StorageError};
+use cluster_core::command::{Limit, PrincipalRefusal, RepositoryRefusal, ResourceKind};
 use cluster_core::record::RegistryDocument;
-use node_core::auth::AuthError;
+use cluster_core::state::StateError;
+use member::keyring::KeyringError;
+use member::secrets::SecretsError;
 use node_core::images::ImageError;
-use node_core::registry::upstream::advice;
 use proto::lifecycle::LifecyclePolicyError;
 use proto::name::RepositoryName;
 use proto::settings::DocumentId;
-use std::fmt::Display;
-
-use cluster::{ProposeError, ReadError, StorageError};
-use cluster_core::command::{Limit, PrincipalRefusal, RepositoryRefusal, ResourceKind};
-use cluster_core::state::StateError;
-use node_core::adapters::secrets::SecretsError;
-use node_core::auth::actor::{AccessError, MissingPermission};
-use node_core::auth::keyring::KeyringError;
-use node_core::registry::RegistryError;
-use node_core::registry::credential::CredentialError;
-use node_core::telemetry::log::error_chain;
+use runtime::telemetry::log::error_chain;
+use store::RegistryError;
+use store::credential::CredentialError;
+use upstream::advice;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 

@@ -9,11 +9,10 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
-use node_core::registry::Removed;
-use node_core::registry::upstream::imports_of;
-use node_core::registry::{RegistryResult as Result, propose_all};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
+use store::{RegistryResult as Result, Removed, propose_all};
+use upstream::imports_of;
 
 use crate::records;
 

@@ -5,7 +5,10 @@ mod document;
 
 use crate::documents::{Edit, Mode, SettingQuery, Stored, retry};
 use crate::integrations::signer;
+use auth::actor::Actor;
 use cluster_core::state;
+use gates::gate::{check_image, scan_for_gate};
+use gates::scan::advisory_store::advisories;
 use macros::boxed;
 use proto::admin::gate::{
     ExceptionTerms, GateCheck, GateExceptionRequest, GateInfo, Gates, NewGate, SigningKeys, UnratedRequest,
@@ -18,10 +21,10 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use store::recall::recall_of_image;
 
 use crate::names::{AuthorizedImage, find_image};
 use crate::{Control, Error, Result, unmatched};
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::PutRegistryScanningConfiguration;
@@ -113,7 +116,7 @@ async fn check_data(control: &Control, gate: &Gate) -> Result<Option<String>> {
     const REMEDY: &str = "run `shoal scan enable`, or import a folder of `shoal vulndb download`";
     let Some(scan) = gate.scan.filter(|_| gate.mode != GateMode::Off) else { return Ok(None) };
     control.refuse_on_edge()?;
-    let data = control.registry.advisories().await?;
+    let data = advisories(&control.gates).await?;
     match scan.missing_data(|feed| data.as_ref().is_some_and(|data| data.has_feed(feed))) {
         Some(missing) => Err(Error::Conflict(format!(
             "the gate needs {missing}, which the cluster does not have: {REMEDY}"
@@ -185,7 +188,7 @@ pub async fn keys(control: &Control, actor: &Actor, query: GateQuery) -> Result<
     let registry =
         control.authorize_registry(actor, query.registry.as_deref(), Ecr::GetSigningConfiguration)?;
     control.metadata.wait_until_current().await?;
-    Ok(SigningKeys { keys: signer::signing_keys(&control.registry, &registry)? })
+    Ok(SigningKeys { keys: signer::signing_keys(&control.store, &registry)? })
 }
 
 /// Returns whether a pull would be allowed. Requests a scan that the gate needs, as a pull would.
@@ -195,7 +198,7 @@ pub async fn check(control: &Control, actor: &Actor, query: ScanRequest) -> Resu
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)
             .await?;
     state::manifest::manifest(&control.read().await?, &repository, &digest)?.ok_or(Error::NoImage)?;
-    if let Some(recalled) = control.registry.recall_of_image(&repository, &digest)? {
+    if let Some(recalled) = recall_of_image(&control.store, &repository, &digest)? {
         let (digest, reasons) = (digest.to_string(), vec![recalled.to_string()]);
         return Ok(GateCheck {
             digest,
@@ -206,10 +209,10 @@ pub async fn check(control: &Control, actor: &Actor, query: ScanRequest) -> Resu
             signers: Vec::new(),
         });
     }
-    let decision = control.registry.check_image(&repository, &digest).await?;
+    let decision = check_image(&control.gates, &repository, &digest).await?;
     let decision = decision.as_deref();
     if let Some(decision) = decision {
-        control.registry.scan_for_gate(&repository, decision).await;
+        scan_for_gate(&control.store, &repository, decision).await;
     }
     Ok(GateCheck {
         digest: digest.to_string(),

@@ -51,27 +51,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ::gates::Gates;
+use auth::actor::Actor;
+use auth::authorizer::Authorizer;
+use auth::client_info::ClientInfo;
+use auth::{Authenticator, Identity};
 use cluster::{Metadata, PeerStatus, StateReader};
 use cluster_core::access::AccessSettings;
 use cluster_core::command::image::{ImageCommand, ImageRefusal};
 use cluster_core::command::{Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::state::totals::Totals;
+use copies::holdings::HoldingsService;
 use macros::boxed;
-use node_core::adapters::holdings::HoldingsService;
-use node_core::auth::actor::Actor;
-use node_core::auth::authorizer::Authorizer;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::{Authenticator, Identity};
 use node_core::http::public_url::PublicUrl;
-use node_core::registry::Registry;
-use node_core::telemetry::audit::AuditLog;
-use node_core::telemetry::metrics::Metrics;
+use node_core::images::Images;
 use peer::PeerAddress;
 use proto::ecr::OperationName;
 use proto::identity::{NodeId, RegistryId};
 use proto::settings::Quota;
+use runtime::telemetry::audit::AuditLog;
+use runtime::telemetry::metrics::Metrics;
+use store::Store;
+use store::quota::exceeded_quota;
 use tokio_util::task::TaskTracker;
+use upstream::Upstreams;
 
 use error::UNEXPECTED_RESPONSE;
 pub use error::{DocumentRefusal, Error, Result};
@@ -117,7 +121,10 @@ pub enum Freshness {
 #[derive(Clone)]
 pub struct Control {
     metadata: Metadata,
-    registry: Registry,
+    store: Store,
+    gates: Gates,
+    upstreams: Upstreams,
+    images: Images,
     node: Arc<NodeServices>,
     freshness: Freshness,
     /// Statuses of the nodes that respond, for [`Freshness::BestAvailable`].
@@ -125,10 +132,13 @@ pub struct Control {
 }
 
 impl Control {
-    pub fn new(registry: Registry, node: NodeServices) -> Self {
+    pub fn new(images: Images, node: NodeServices) -> Self {
         Self {
-            metadata: registry.metadata.clone(),
-            registry,
+            metadata: images.store().metadata().clone(),
+            store: images.store().clone(),
+            gates: images.gates().clone(),
+            upstreams: images.upstreams().clone(),
+            images,
             node: Arc::new(node),
             freshness: Freshness::Current,
             recent_statuses: Arc::default(),
@@ -158,7 +168,7 @@ impl Control {
     }
 
     pub fn is_edge(&self) -> bool {
-        self.registry.edge.is_some()
+        self.store.edge().is_some()
     }
 
     /// Returns the leader, as far as this node knows. For an edge, the node that it follows stands in.
@@ -171,10 +181,15 @@ impl Control {
     pub async fn is_cut_off(&self) -> bool {
         // A leader that has lost the others stays leader. Only a failed read shows it.
         let can_read = !self.node.lacks_quorum.load(Ordering::Relaxed);
-        match &self.registry.edge {
+        match self.store.edge() {
             Some(edge) => edge.is_cut_off(),
             None => !(can_read && self.metadata.has_leader().await),
         }
+    }
+
+    /// Returns the cluster's time, in milliseconds since 1970.
+    pub fn now_ms(&self) -> u64 {
+        self.store.clock().now_ms()
     }
 
     /// Returns the time of the newest change that this node knows, in milliseconds since 1970.
@@ -215,10 +230,10 @@ impl Control {
     fn repository_error(&self, repository: &RepositoryId, refusal: RepositoryRefusal) -> Error {
         match refusal {
             RepositoryRefusal::NotFound => Error::NoRepository,
-            RepositoryRefusal::LimitReached => self
-                .registry
-                .exceeded_quota(repository, Quota::Repositories, None)
-                .map_or_else(Error::from, |exceeded| Error::OverQuota(exceeded.to_string())),
+            RepositoryRefusal::LimitReached => {
+                exceeded_quota(&self.store, repository, Quota::Repositories, None)
+                    .map_or_else(Error::from, |exceeded| Error::OverQuota(exceeded.to_string()))
+            }
             refusal => Error::Repository { name: repository.name.clone(), refusal },
         }
     }

@@ -1,12 +1,11 @@
 //! Inputs that many operations have: pages, and the names of repositories, images and nodes.
 
-use crate::{Control, Error, Result};
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::command::image::{ImageIdentifier, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{NodeKind, RepositoryRecord};
 use cluster_core::state;
-use node_core::auth::actor::Actor;
 use proto::admin;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
@@ -14,6 +13,8 @@ use proto::identity::{NodeId, NodeName};
 use proto::name::{Reference, Tag};
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use crate::{Control, Error, Result};
 
 const DEFAULT_PAGE_SIZE: usize = 100;
 const MAX_PAGE_SIZE: usize = 1000;

@@ -6,9 +6,9 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
-use node_core::registry::{BATCH_SIZE, RegistryError, RegistryResult as Result, propose_all};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
+use store::{BATCH_SIZE, RegistryError, RegistryResult as Result, propose_all};
 
 pub(crate) fn put(registry: &RegistryId, kind: RegistryDocument, id: DocumentId, text: String) -> Command {
     let (registry, condition, jobs) = (registry.clone(), DocumentCondition::Any, Vec::new());

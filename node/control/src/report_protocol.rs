@@ -10,11 +10,11 @@ use cluster_core::state;
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use node_core::registry::Registry;
 use peer::{CallError, Protocol};
 use proto::identity::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use store::Store;
 
 /// Maximum bytes of a report on the wire.
 pub(crate) const MAX_REPORT_SIZE: usize = 2048;
@@ -41,8 +41,8 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    pub(crate) fn read(registry: &Registry, node: NodeId, message: &[u8]) -> Option<Self> {
-        let record = state::node::node(&registry.metadata.read_local().ok()?, node).ok()??;
+    pub(crate) fn read(store: &Store, node: NodeId, message: &[u8]) -> Option<Self> {
+        let record = state::node::node(&store.metadata().read_local().ok()?, node).ok()??;
         let (topic, json) = admit(record.kind, message)?;
         Some(Self { topic, node, record, json })
     }
@@ -81,24 +81,24 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 
 /// Calls a full node. Cancel safe.
 pub(crate) async fn call<T: DeserializeOwned>(
-    registry: &Registry,
+    store: &Store,
     to: NodeId,
     topic: Topic,
     request: &(impl Serialize + Sync),
     timeout: Duration,
 ) -> Result<T, CallError> {
-    let address = registry.copies.address_book.address(to).ok_or(CallError::NotMember)?;
+    let address = store.copies().address_book.address(to).ok_or(CallError::NotMember)?;
     let message = [vec![topic as u8], encode(request)].concat();
-    let reply = registry.copies.peers.call(&address, Protocol::Report, message, timeout).await?;
+    let reply = store.copies().peers.call(&address, Protocol::Report, message, timeout).await?;
     inflate(&reply, MAX_JSON_SIZE)
         .and_then(|json| serde_json::from_slice(&json).ok())
         .ok_or(CallError::Refused)
 }
 
 /// Returns the full nodes, this one included.
-pub(crate) fn full_nodes(registry: &Registry) -> Vec<(NodeId, NodeRecord)> {
-    let Ok(reader) = registry.metadata.read_local() else { return Vec::new() };
-    let members = registry.metadata.members();
+pub(crate) fn full_nodes(store: &Store) -> Vec<(NodeId, NodeRecord)> {
+    let Ok(reader) = store.metadata().read_local() else { return Vec::new() };
+    let members = store.metadata().members();
     let members = members.borrow();
     let full = members.members.keys().filter(|node| !members.edges.contains(node));
     full.filter_map(|node| Some((*node, state::node::node(&reader, *node).ok()??))).collect()

@@ -3,8 +3,8 @@
 //! Everything is checked and planned before anything is stored. Each policy is a log entry of its own, so an outage can
 //! leave some repositories unchanged. The error then says so.
 
+use auth::actor::Actor;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::lifecycle::LifecyclePlanRequest;
 use proto::admin::lifecycle_policy::{NewLifecyclePolicy, NewRetention, RepositoryRetention, Retention};
 use proto::admin::repositories::RepositoryListQuery;
@@ -33,7 +33,7 @@ pub async fn set(
 ) -> Result<Changed<Retention>> {
     let (registry, pattern) = (control.registry_id(request.registry.as_deref())?, &request.repositories);
     control.refuse_on_edge()?;
-    let accepts_usage_options = control.registry.accepts_usage_options(&registry)?;
+    let accepts_usage_options = store::account_setting::accepts_usage_options(&control.store, &registry)?;
     let policy = policy_of(&request, if accepts_usage_options { Dialect::Usage } else { Dialect::Basic })?;
     let new = |name: &str| NewLifecyclePolicy {
         registry: request.registry.clone(),

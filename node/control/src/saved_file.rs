@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use node_core::data_dir::write_private;
+use runtime::data_dir::write_private;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,13 +1,13 @@
 //! The account settings of a registry, as ECR has them.
 
+use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::account_setting::{ACCOUNT_SETTINGS, AccountSettings};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
+use store::account_setting::{ACCOUNT_SETTINGS, AccountSettings};
 
 use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::{Control, Error, Result};

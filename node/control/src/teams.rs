@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Resource;
 use cluster_core::key::RepositoryId;
@@ -11,7 +12,6 @@ use cluster_core::state::principal::{robot_token, user};
 use cluster_core::state::repository::NameSearch;
 use cluster_core::state::{self, delegation};
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::finding_totals::FindingTotals;
 use proto::admin::iam::{IamEntityKind, IamEntityRef, RobotTokenInfo};
 use proto::admin::teams::{Team, TeamDetails, TeamFigures, TeamRepository, Teams};

@@ -1,8 +1,8 @@
 //! Notes for patterns that match no repository, with the pattern that was probably meant.
 
+use auth::actor::Actor;
 use cluster_core::state;
 use cluster_core::state::repository::NameSearch;
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::matches_wildcards;

@@ -7,10 +7,9 @@
 //! Libraries in C, such as zstd, still use glibc. With jemalloc in place of `malloc`, a program hangs at its start
 //! under libfaketime, which the tests of clocks need.
 
+use runtime::telemetry::metrics::ObservableMetric;
 use tikv_jemalloc_ctl::{epoch, stats};
 use tikv_jemallocator::Jemalloc;
-
-use crate::telemetry::metrics::ObservableMetric;
 
 /// Defined in this crate, because `node` is not optimized and every allocation calls code that is generated here.
 #[global_allocator]

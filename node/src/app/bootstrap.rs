@@ -1,13 +1,13 @@
 //! First start of a cluster: creates its id, its default registry and the first password of root.
 
 use anyhow::Result;
+use auth::{ROOT_USER, Secret, password};
 use cluster::Metadata;
 use cluster_core::command::{Command, InitCluster};
+use store::host_names::HostNames;
 
 use super::process::print;
 use crate::config::Config;
-use node_core::auth::{ROOT_USER, Secret, password};
-use node_core::registry::host_names::HostNames;
 
 /// Length of a generated password. 24 characters from an alphabet of 57 have 140 bits of entropy.
 const PASSWORD_LENGTH: usize = 24;

@@ -3,15 +3,18 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster::Metadata;
-use node_core::adapters::bucket::{BucketMetrics, HomeBucket};
-use node_core::telemetry::log::now_ms;
-use node_core::telemetry::metrics::ObservableMetric;
+use copies::bucket::{BucketMetrics, HomeBucket};
+use runtime::telemetry::metrics::ObservableMetric;
 
 /// `None`: the cluster has no bucket.
-pub(super) fn bucket_metrics(metadata: &Metadata, home: &HomeBucket) -> Option<Vec<ObservableMetric>> {
+pub(super) fn bucket_metrics(
+    metadata: &Metadata,
+    home: &HomeBucket,
+    now_ms: u64,
+) -> Option<Vec<ObservableMetric>> {
     let (bucket, set_ms) = control::bucket::status::summary(metadata).ok()??;
     let BucketMetrics { read_bytes, written_bytes, wrong_reads, lost_objects } = &*home.metrics;
-    let age_ms = now_ms().saturating_sub(bucket.backup.as_ref().map_or(set_ms, |backup| backup.current_ms));
+    let age_ms = now_ms.saturating_sub(bucket.backup.as_ref().map_or(set_ms, |backup| backup.current_ms));
     let (gauge, counter) = (ObservableMetric::gauge, ObservableMetric::counter);
     Some(vec![
         gauge(

@@ -6,10 +6,10 @@ use anyhow::{Context, Result};
 use proto::cluster_key::{ClusterKey, SECRET_LENGTH};
 use proto::day::Day;
 use proto::identity::ClusterName;
+use runtime::wall_clock::unix_seconds;
 
 use super::bootstrap::random_text;
 use super::process::print;
-use node_core::auth::token::unix_seconds;
 
 /// Arguments of `shoal cluster key`.
 #[derive(Debug, clap::Args)]

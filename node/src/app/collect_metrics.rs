@@ -8,32 +8,31 @@ use cluster::Metadata;
 use cluster_core::readiness::{self, MetadataState, NodeFacts};
 use cluster_core::record::Job;
 use cluster_core::state;
-use peer::exchange::PeerLocality;
-use peer::{ConnectionClass, Peers, Protocol};
-
-use super::bucket_metrics::bucket_metrics;
-use super::parts::NodeParts;
 use control::backup::CurrentSchedule;
 use control::certificates::NodeCertificate;
 use control::nodes::readiness::ReadinessMonitor;
 use control::storage::bandwidth::BandwidthUsage;
 use control::storage::scrub::ScrubState;
-use node_core::adapters::deltas::Deltas;
-use node_core::adapters::exchange::{BlobServer, Fetches, Holders};
+use copies::deltas::Deltas;
+use copies::exchange::{BlobServer, Fetches, Holders};
+use gates::gate::GateState;
+use member::authority::edge::Edge;
 use node_core::allocator::heap_metrics;
-use node_core::authority::edge::Edge;
-use node_core::cluster_clock::ClusterClock;
-use node_core::registry::Registry;
-use node_core::registry::gate::Gates;
-use node_core::registry::outbox::Outbox;
-use node_core::registry::prefetch::PinnedBlobsCache;
-use node_core::registry::recall::Recalls;
-use node_core::registry::upstream::watch::WatchMetrics;
-use node_core::registry::upstream::{MAX_LISTED_PENDING_TAGS, PullThroughCache};
-use node_core::telemetry::audit::AuditLog;
-use node_core::telemetry::log::now_ms;
-use node_core::telemetry::metrics::ObservableMetric;
-use node_core::telemetry::open_files;
+use node_core::images::Images;
+use peer::exchange::PeerLocality;
+use peer::{ConnectionClass, Peers, Protocol};
+use runtime::cluster_clock::ClusterClock;
+use runtime::telemetry::audit::AuditLog;
+use runtime::telemetry::metrics::ObservableMetric;
+use runtime::telemetry::open_files;
+use store::outbox::Outbox;
+use store::prefetch::PinnedBlobsCache;
+use store::recall::Recalls;
+use upstream::watch::WatchMetrics;
+use upstream::{MAX_LISTED_PENDING_TAGS, Upstreams};
+
+use super::bucket_metrics::bucket_metrics;
+use super::parts::NodeParts;
 
 /// Metrics for each class of connections between nodes: bytes sent, bytes received, waits for the rate limit.
 const EXCHANGE_METRICS: [(PeerLocality, [&str; 3]); 3] = [
@@ -71,17 +70,18 @@ pub(super) struct ObservedJobs {
 /// Returns a function that reads all metrics.
 pub(super) fn metrics_reader(
     parts: &NodeParts,
-    registry: &Registry,
+    images: &Images,
     holders: &Holders,
     jobs: ObservedJobs,
 ) -> impl Fn() -> Vec<ObservableMetric> + Send + Sync + use<> {
     let (metadata, blobs, peers) = (parts.metadata.clone(), parts.blobs.clone(), parts.peers.clone());
     let (fetches, audit, outbox) =
-        (registry.copies.fetches.clone(), parts.audit.clone(), parts.outbox.clone());
-    let (edge, gates, server) = (registry.edge.clone(), registry.gates.clone(), holders.server.clone());
-    let (upstreams, recalls) = (registry.upstreams.clone(), registry.recalls.clone());
+        (images.store().copies().fetches.clone(), parts.audit.clone(), parts.outbox.clone());
+    let (edge, gates, server) =
+        (images.store().edge().cloned(), images.gates().state().clone(), holders.server.clone());
+    let (upstreams, recalls) = (images.upstreams().clone(), images.store().recalls().clone());
     move || {
-        let facts = jobs.readiness.latest();
+        let (facts, now_ms) = (jobs.readiness.latest(), jobs.clock.now_ms());
         let metrics = [
             readiness_metrics(&facts),
             copies_metrics(&metadata),
@@ -92,13 +92,13 @@ pub(super) fn metrics_reader(
             scrub_metrics(&blobs, &jobs.scrub),
             raft_metrics(&metadata, &facts),
             event_lag_metrics(&metadata),
-            backup_metrics(&metadata).unwrap_or_default(),
+            backup_metrics(&metadata, now_ms).unwrap_or_default(),
             edge.is_none()
-                .then(|| bucket_metrics(&metadata, &fetches.connect().bucket))
+                .then(|| bucket_metrics(&metadata, &fetches.connect().bucket, now_ms))
                 .flatten()
                 .unwrap_or_default(),
-            vulndb_metrics(&metadata).unwrap_or_default(),
-            import_metrics(&metadata).unwrap_or_default(),
+            vulndb_metrics(&metadata, now_ms).unwrap_or_default(),
+            import_metrics(&metadata, now_ms).unwrap_or_default(),
             peer_metrics(&peers),
             exchange_metrics(&fetches, &server),
             delta_metrics(&fetches.connect().deltas),
@@ -170,7 +170,7 @@ fn certificate_metrics(certificate: Option<&NodeCertificate>) -> Vec<ObservableM
     expires_ms.map(|ms| gauge("certificate_expiry_seconds", help, ms / 1000)).into_iter().collect()
 }
 
-fn gate_metrics(gates: &Gates) -> Vec<ObservableMetric> {
+fn gate_metrics(gates: &GateState) -> Vec<ObservableMetric> {
     let (refused, warned) = gates.counts();
     let help = "Requests allowed although the image fails its gate: the gate only warns, or the client pushes or signs";
     vec![
@@ -220,7 +220,7 @@ fn prefetch_metrics(pins: &PinnedBlobsCache) -> Vec<ObservableMetric> {
     ]
 }
 
-fn upstream_metrics(metadata: &Metadata, cache: &PullThroughCache) -> Vec<ObservableMetric> {
+fn upstream_metrics(metadata: &Metadata, cache: &Upstreams) -> Vec<ObservableMetric> {
     let pending = metadata
         .read_local()
         .ok()
@@ -234,7 +234,7 @@ fn upstream_metrics(metadata: &Metadata, cache: &PullThroughCache) -> Vec<Observ
         counter(
             "upstream_evicted_images",
             "Images of caches deleted for a quota or a full disk",
-            cache.evicted_total(),
+            cache.store().evictions().total(),
         ),
     ]
 }
@@ -393,8 +393,8 @@ fn event_lag_metrics(metadata: &Metadata) -> Vec<ObservableMetric> {
 }
 
 /// Returns no metric without an import. All nodes report the same values.
-fn import_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
-    let health = control::imports::health(&metadata.read_local().ok()?, now_ms())?;
+fn import_metrics(metadata: &Metadata, now_ms: u64) -> Option<Vec<ObservableMetric>> {
+    let health = control::imports::health(&metadata.read_local().ok()?, now_ms)?;
     Some(vec![
         gauge(
             "import_pass_age_seconds",
@@ -411,8 +411,8 @@ fn import_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
 }
 
 /// Returns no metric without automatic updates. All nodes report the same values.
-fn vulndb_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
-    let (age_seconds, failed) = control::scans::vulndb::health(&metadata.read_local().ok()?, now_ms())?;
+fn vulndb_metrics(metadata: &Metadata, now_ms: u64) -> Option<Vec<ObservableMetric>> {
+    let (age_seconds, failed) = control::scans::vulndb::health(&metadata.read_local().ok()?, now_ms)?;
     Some(vec![
         gauge(
             "vulndb_check_age_seconds",
@@ -424,13 +424,13 @@ fn vulndb_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
 }
 
 /// Returns no metric without a schedule. All nodes report the same values.
-fn backup_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
+fn backup_metrics(metadata: &Metadata, now_ms: u64) -> Option<Vec<ObservableMetric>> {
     let reader = metadata.read_local().ok()?;
     let CurrentSchedule { stored, created_ms, .. } = CurrentSchedule::read(&reader).ok()??;
     let job = state::job::job(&reader, &Job::Backup).ok()?.unwrap_or_default();
     // Until the first backup, the age is that of the schedule.
     let saved_ms = stored.last.as_ref().map_or(created_ms, |last| last.time_ms);
-    let age_ms = now_ms().saturating_sub(saved_ms);
+    let age_ms = now_ms.saturating_sub(saved_ms);
     let missing = stored.last.as_ref().map_or(0, |last| last.missing_blobs);
     let (size, copied) = stored.last.as_ref().map_or((0, 0), |last| (last.blob_bytes, last.copied_bytes));
     let has_prune_failed = stored.last.is_some_and(|last| last.prune_failure.is_some());

@@ -13,7 +13,7 @@ use cluster_core::plan::floor::{FloorFacts, FloorStep, next_step};
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
 use futures::future::join_all;
-use node_core::adapters::address_gossip::AddressGossip;
+use member::address_gossip::AddressGossip;
 use proto::identity::NodeId;
 
 use super::starting::WaitReason;

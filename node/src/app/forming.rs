@@ -15,14 +15,15 @@ use cluster_core::plan::forming::{
 };
 use cluster_core::state;
 use control::certificates::NodeCertificate;
-use node_core::adapters::discovery::{self, Membership, ProbedAddress};
-use node_core::auth::cluster_key::read_key;
-use node_core::auth::token::unix_seconds;
-use node_core::data_dir::DataDir;
+use member::cluster_key::read_key;
+use member::discovery;
+use member::discovery::{Membership, ProbedAddress};
 use peer::{PeerAddress, Peers};
 use proto::cluster_key::{ClusterKey, KeyKind};
 use proto::day::Day;
 use proto::join::JoinToken;
+use runtime::data_dir::DataDir;
+use runtime::wall_clock::unix_seconds;
 use tokio::net::TcpListener;
 
 use super::https;

@@ -11,8 +11,8 @@ use control::certificates::{
 };
 use node_core::http::server;
 use node_core::http::trusted_proxies::TrustedProxies;
-use node_core::tasks::TaskRunner;
-use node_core::telemetry::metrics::ConnectionMetrics;
+use runtime::tasks::TaskRunner;
+use runtime::telemetry::metrics::ConnectionMetrics;
 use tokio::net::TcpListener;
 
 use crate::api::acme;

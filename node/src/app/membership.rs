@@ -14,23 +14,23 @@ use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::ClusterRecord;
 use cluster_core::state;
+use control::edges::edge_sync::EdgeSync;
+use control::nodes::registration::StopReason;
+use member::address_book::AddressBookWriter;
+use member::join;
+use member::node_key::derive_node_id;
 use peer::{CallError, PeerAddress, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::HostPort;
 use proto::wire::peer::{JoinAccepted, JoinReply, JoinRequest, join_reply};
+use runtime::data_dir::DataDir;
+use runtime::wall_clock::unix_seconds;
 
 use super::bootstrap;
 use super::own_address::host_list;
 use super::pending_token::PendingToken;
 use super::starting::WaitReason;
 use crate::config::Config;
-use control::edges::edge_sync::EdgeSync;
-use control::nodes::registration::StopReason;
-use node_core::adapters::address_book::AddressBookWriter;
-use node_core::adapters::join;
-use node_core::auth::node_key::derive_node_id;
-use node_core::auth::token::unix_seconds;
-use node_core::data_dir::DataDir;
 
 /// Time limit for a member's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

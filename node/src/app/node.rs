@@ -1,40 +1,16 @@
 //! Builds all services of a node, runs them while it handles requests, and stops them.
 
-use control::edges::reports::Fleet;
-use control::{Control, NodeServices};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use anyhow::Result;
+use auth::Authenticator;
+use auth::authorizer::Authorizer;
+use auth::provider_keys::ProviderKeys;
+use auth::token::Tokens;
+use auth::web_identity::WebIdentities;
 use cluster_core::access::AccessSettings;
 use cluster_core::record::{ClusterRecord, UploadQueue};
-use node_core::adapters::address_gossip::AddressGossip;
-use node_core::adapters::request_forwarder::{self, RequestForwarder};
-use node_core::api::oci::{self, OciState};
-use node_core::auth::Authenticator;
-use node_core::auth::authorizer::Authorizer;
-use node_core::auth::node_key::NodeKey;
-use node_core::auth::provider_keys::ProviderKeys;
-use node_core::auth::token::Tokens;
-use node_core::auth::web_identity::WebIdentities;
-use node_core::authority::Authority;
-use node_core::authority::edge::Edge;
-use node_core::http::server;
-use node_core::registry::prefetch::PinnedBlobsCache;
-use node_core::telemetry::metrics::Metrics;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-use super::collect_metrics::{ObservedJobs, metrics_reader};
-use super::parts::NodeParts;
-use super::root_password::RootPasswordService;
-use super::{SHUTDOWN_TIMEOUT, https, outbox};
-use crate::api::acme;
-use crate::api::admin::{self, AdminState};
-use crate::api::console::{self, ConsoleState};
-use crate::api::ecr::{self, EcrServices};
-use crate::config::Config;
 use control::access::key_exchange::KeyExchange;
 use control::access::providers::key_refresh::ProviderKeyRefresh;
 use control::access::providers::password_expiry::PasswordExpiryStart;
@@ -47,6 +23,7 @@ use control::caches::upstream_images::UpstreamImageEviction;
 use control::certificates::NodeCertificate;
 use control::edges::password_cleanup::PasswordCleanup;
 use control::edges::prefetch::Prefetch;
+use control::edges::reports::Fleet;
 use control::integrations::webhook_urls::WebhookUrlEncryption;
 use control::jobs::schedule::JobScheduler;
 use control::jobs::work::Worker;
@@ -70,12 +47,36 @@ use control::storage::eviction::CacheEviction;
 use control::storage::janitor::Janitor;
 use control::storage::repair::Repair;
 use control::storage::scrub::ScrubState;
+use control::{Control, NodeServices};
+use member::address_gossip::AddressGossip;
+use member::authority::Authority;
+use member::authority::edge::Edge;
+use member::node_key::NodeKey;
+use node_core::api::oci::{self, OciState};
+use node_core::forwarder;
+use node_core::forwarder::RequestForwarder;
+use node_core::http::server;
+use runtime::telemetry::metrics::Metrics;
+use store::prefetch::PinnedBlobsCache;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::collect_metrics::{ObservedJobs, metrics_reader};
+use super::parts::NodeParts;
+use super::root_password::RootPasswordService;
+use super::{SHUTDOWN_TIMEOUT, https, outbox};
+use crate::api::acme;
+use crate::api::admin::{self, AdminState};
+use crate::api::console::{self, ConsoleState};
+use crate::api::ecr::{self, EcrServices};
+use crate::config::Config;
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
     /// Entry point of tests that use no HTTP.
     #[cfg(test)]
-    pub(super) operations: (Control, Monitors, node_core::registry::Registry),
+    pub(super) operations: (Control, Monitors, node_core::images::Images),
     router: axum::Router,
     metrics: Arc<Metrics>,
     certificate: Option<Arc<NodeCertificate>>,
@@ -110,12 +111,13 @@ impl Node {
         let outbound = parts.outbound(config);
         let holders = parts.holders(config, &outbound);
         let copies = parts.copies(holders.clone());
-        let registry = parts.registry(config, &copies, &edge, tasks, outbound);
+        let images = parts.images(config, &copies, &edge, tasks, outbound);
+        let (store, gates, upstreams) = (images.store(), images.gates(), images.upstreams());
         let forwarder = RequestForwarder::new(peers.clone(), address_book.clone(), tasks.clone());
         let authority = Authority::new(metadata.clone(), node, edge.clone(), parts.removed.clone());
         let readiness = Arc::new(ReadinessMonitor::new(
             authority.clone(),
-            registry.clone(),
+            store.clone(),
             forwarder.clone(),
             parts.data_dir.clone(),
             parts.stopping.clone(),
@@ -124,10 +126,10 @@ impl Node {
         let bandwidth = BandwidthUsage::new(config.bandwidth.clone(), metadata.clone());
         let pins = PinnedBlobsCache::default();
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
-        let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone(), registry.clock.clone());
+        let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone(), store.clock().clone());
         let access_settings = access_settings(config, cluster);
         let authorizer = Arc::new(
-            Authorizer::new(access_settings.clone(), audit.clone(), registry.clock.clone())
+            Authorizer::new(access_settings.clone(), audit.clone(), store.clock().clone())
                 .with_pull_log(parts.pull_log.clone()),
         );
         let observed = ObservedJobs {
@@ -139,13 +141,13 @@ impl Node {
             readiness: readiness.clone(),
             region_loss_bytes: region_loss_bytes.clone(),
         };
-        let read_metrics = metrics_reader(parts, &registry, &holders, observed);
+        let read_metrics = metrics_reader(parts, &images, &holders, observed);
         let metrics = Arc::new(Metrics::new(&cluster.cluster_id, runner.metrics(), read_metrics));
         let sign_on = &metrics.requests.sign_on;
         let provider_keys = ProviderKeys::new(
             metadata.clone(),
             tokens.providers.clone(),
-            registry.outbound.client.clone(),
+            store.outbound().client.clone(),
             edge.as_ref().map(|_| forwarder.clone().into_post()),
             sign_on.key_reads.clone(),
         );
@@ -160,11 +162,11 @@ impl Node {
         );
         let cluster_clock = authenticator.tokens.clock.clone();
         let problems = Arc::new(ProblemMonitor::new(
-            registry.clone(),
+            gates.clone(),
             readiness.clone(),
             cluster_clock.clone(),
             metrics.problems.clone(),
-            Fleet::new(registry.clone()),
+            Fleet::new(store.clone()),
         ));
         let holdings = parts.register_handlers(&copies, &holders);
         let services = NodeServices {
@@ -182,13 +184,13 @@ impl Node {
             holdings: holdings.clone(),
             tasks: tasks.clone(),
         };
-        let control = Control::new(registry.clone(), services);
+        let control = Control::new(images.clone(), services);
         let (trail, rollouts) =
             super::fleet::start(config, parts, &control, &problems.fleet, bandwidth.clone());
         let signed = EcrServices::new(control.clone())?;
         let client_routes = |forwarder| {
             let api = Arc::new(OciState {
-                registry: registry.clone(),
+                images: images.clone(),
                 authenticator: authenticator.clone(),
                 authorizer: authorizer.clone(),
                 access_settings: access_settings.clone(),
@@ -221,7 +223,7 @@ impl Node {
         // The node also handles requests that other nodes forward.
         let forwarded =
             admin::forwarded_routes(admin.clone()).merge(console::forwarded_routes(console.clone()));
-        request_forwarder::serve(peers, client_routes(None).merge(forwarded));
+        forwarder::serve(peers, client_routes(None).merge(forwarded));
         let delivery = outbox::delivery(config, parts, edge.as_ref(), &forwarder);
         let router = client_routes(Some(forwarder))
             .merge(console::router(console))
@@ -237,45 +239,44 @@ impl Node {
             registry: cluster.registry.clone(),
             is_edge: edge.is_some(),
         };
-        let context = JobContext { registry: registry.clone(), authorizer, authenticator, holdings };
+        let context = JobContext { images: images.clone(), authorizer, authenticator, holdings };
         runner.start(Worker::new(node, context, readiness.clone(), metrics.jobs.clone()));
         runner.start(JobScheduler::new(metadata.clone(), problems.clone()));
         runner.start(Membership::new(metadata.clone(), parts.secrets.clone()));
         runner.start(KeyExchange(parts.secrets.clone()));
-        runner.start(WebhookUrlEncryption { registry: registry.clone() });
+        runner.start(WebhookUrlEncryption { store: store.clone() });
         runner.start(ProviderKeyRefresh::new(control.clone()));
         runner.start(PasswordExpiryStart::new(control.clone()));
-        runner.start(AdvisoryLoader(registry.clone()));
+        runner.start(AdvisoryLoader(gates.clone()));
         runner.start(ProblemCheck(problems.clone()));
-        runner.start(BucketWatch::new(registry.clone()));
+        runner.start(BucketWatch::new(store.clone()));
         if edge.is_none() {
             let hindered = Arc::new(move || problems.hindered_uploaders());
             for (name, queue) in
                 [("bucket_uploads", UploadQueue::New), ("bucket_move", UploadQueue::Existing)]
             {
-                runner.supervise(name, |stop| {
-                    Uploader::new(registry.clone(), queue, hindered.clone()).run(stop)
-                });
+                runner
+                    .supervise(name, |stop| Uploader::new(store.clone(), queue, hindered.clone()).run(stop));
             }
         }
         runner.start(ReadinessCheck::new(readiness.clone()));
-        runner.start(NetworkProbe::new(registry.clone(), holders.clone()));
+        runner.start(NetworkProbe::new(store.clone(), holders.clone()));
         runner.start(ClusterClockUpdater::new(metadata.clone(), cluster_clock.clone(), edge.clone()));
-        runner.start(NodeReporter::new(registry.clone(), readiness, cluster_clock, certificate.clone()));
+        runner.start(NodeReporter::new(upstreams.clone(), readiness, cluster_clock, certificate.clone()));
         runner.start(NameReporter { metadata: metadata.clone(), node, name: config.name.clone() });
-        runner.start(PullReporter::new(registry.clone(), config.data_dir.join("pulls.txt")));
-        runner.start(TrafficReporter::new(registry.clone(), holders.server.clone()));
+        runner.start(PullReporter::new(store.clone(), config.data_dir.join("pulls.txt")));
+        runner.start(TrafficReporter::new(store.clone(), holders.server.clone()));
         runner.start(Warnings::new(
             blobs.clone(),
             certificate.as_ref().and_then(|own| own.of_files().cloned()),
         ));
         runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
-        runner.start(CacheEviction::new(node, registry.copies.clone(), config.cache_size, pins.clone()));
-        runner.start(Prefetch::new(node, registry.clone(), pins, rollouts));
-        runner.start(UpstreamPrefetch::new(registry.clone()));
-        runner.start(CoolDownChecks::new(registry.clone()));
-        runner.start(UpstreamDeletions::new(registry.clone()));
-        runner.start(UpstreamImageEviction::new(registry.clone()));
+        runner.start(CacheEviction::new(node, store.copies().clone(), config.cache_size, pins.clone()));
+        runner.start(Prefetch::new(node, images.clone(), pins, rollouts));
+        runner.start(UpstreamPrefetch::new(upstreams.clone()));
+        runner.start(CoolDownChecks::new(upstreams.clone()));
+        runner.start(UpstreamDeletions::new(upstreams.clone()));
+        runner.start(UpstreamImageEviction::new(store.clone()));
         runner.start(BandwidthLimiter::new(bandwidth, holders, config.data_dir.clone()));
         runner.start(PasswordCleanup::new(metadata.clone(), node));
         if let Some(delivery) = delivery {
@@ -296,7 +297,7 @@ impl Node {
         https::start(&control, certificate.clone(), runner)?;
         Ok(Self {
             #[cfg(test)]
-            operations: (control, monitors, registry),
+            operations: (control, monitors, images.clone()),
             router,
             metrics,
             certificate,

@@ -2,15 +2,15 @@
 
 use std::net::Ipv4Addr;
 
+use auth::actor::Actor;
+use auth::client_info::ClientInfo;
+use auth::{AuthMethod, Identity};
 use clap::Parser;
 use cluster_core::access::Caller;
 use control::Control;
 use control::nodes::status::Monitors;
-use node_core::auth::actor::Actor;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::{AuthMethod, Identity};
-use node_core::registry::Registry;
-use node_core::telemetry::request_id::RequestId;
+use node_core::images::Images;
+use runtime::telemetry::request_id::RequestId;
 use serde::de::DeserializeOwned;
 
 use super::*;
@@ -27,7 +27,7 @@ pub(super) async fn with_node(test: impl AsyncFnOnce(&Control, &Actor)) {
     with_monitored_node(async |control, root, _, _| test(control, root).await).await;
 }
 
-pub(super) async fn with_monitored_node(test: impl AsyncFnOnce(&Control, &Actor, Monitors, &Registry)) {
+pub(super) async fn with_monitored_node(test: impl AsyncFnOnce(&Control, &Actor, Monitors, &Images)) {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");
     let data = data.to_str().expect("a path in UTF-8");

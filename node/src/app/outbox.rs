@@ -5,15 +5,15 @@ use blobs::BlobStore;
 use cluster::{Metadata, ReadError};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
+use member::authority::edge::Edge;
+use node_core::edge::outbox::OutboxDelivery;
+use node_core::forwarder::RequestForwarder;
 use proto::identity::NodeId;
+use runtime::data_dir::DataDir;
+use store::outbox::Outbox;
 
 use super::parts::NodeParts;
 use crate::config::Config;
-use node_core::adapters::request_forwarder::RequestForwarder;
-use node_core::authority::edge::Edge;
-use node_core::data_dir::DataDir;
-use node_core::edge::outbox::OutboxDelivery;
-use node_core::registry::outbox::Outbox;
 
 /// Opens the outbox of an edge. Returns `None` on a full node, and without `--outbox`, unless an outbox exists that may
 /// still hold pushes.

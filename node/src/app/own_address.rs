@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use node_core::data_dir::DataDir;
 use peer::{HostPort, NodeAtAddress, PeerAddress, Peers};
 use proto::identity::MAX_HOSTS;
+use runtime::data_dir::DataDir;
 
 use crate::config::Config;
 

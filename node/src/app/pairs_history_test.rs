@@ -4,6 +4,7 @@ use cluster_core::command::removal::RemoveImage;
 use control::images::{batch, deletion, history};
 use control::lifecycle;
 use control::replication::configuration;
+use store::image_deletion::delete_planned;
 
 use super::*;
 
@@ -34,7 +35,7 @@ impl Node<'_> {
 
     fn tags_of(&self, id: &RepositoryId, image: &Built) -> Vec<String> {
         let tags = state::tag::tags_of_manifest(
-            &self.registry.metadata.read_local().expect("a state"),
+            &self.images.store().metadata().read_local().expect("a state"),
             id,
             &image.digest,
         );
@@ -45,11 +46,14 @@ impl Node<'_> {
         deletion::delete(self.control, self.root, input(json!({"image": image}))).await.expect(image);
     }
 
-    async fn remove(&self, id: &RepositoryId, image: &Built, how: (Cause, Removal)) {
-        let reader = self.registry.metadata.read().await.expect("a state");
-        let plan = ImageDeletion::plan(&reader, id, &Reference::Digest(image.digest), how);
+    async fn remove(&self, id: &RepositoryId, image: &Built, (cause, removal): (Cause, Removal)) {
+        let reader = self.images.store().metadata().read().await.expect("a state");
+        let plan = ImageDeletion::plan(&reader, id, &Reference::Digest(image.digest), cause, removal);
         let plan = plan.expect("a state").expect("no reason to keep it");
-        self.registry.delete_planned(plan, &self.root.author()).await.expect("an answer").expect("a removal");
+        delete_planned(self.images.store(), plan, &self.root.author())
+            .await
+            .expect("an answer")
+            .expect("a removal");
     }
 }
 
@@ -64,7 +68,7 @@ async fn a_cache_moves_only_its_own_tags(node: Node<'_>) {
             let tag = format!("{name}-{number}");
             node.push(&id, &old, &tag, source.clone()).await;
             node.push(&id, &new, &tag, mover.clone()).await;
-            let reader = node.registry.metadata.read_local().expect("a state");
+            let reader = node.images.store().metadata().read_local().expect("a state");
             let now =
                 state::tag::tag(&reader, &id, &tag.parse().expect("a tag")).expect("a state").expect("a tag");
             assert_eq!(
@@ -204,10 +208,7 @@ async fn replicate_and_evict(node: Node<'_>, source: &RepositoryId, replica: &Re
             last_use_ms: 0,
         };
         // The replication ends its lease a moment after the copy.
-        while !node
-            .registry
-            .upstreams
-            .evict(node.registry, &image, &mut |_| Ok(true))
+        while !store::eviction::evict(node.images.store(), &image, &mut |_| Ok(true))
             .await
             .expect("an answer")
         {
@@ -238,7 +239,7 @@ async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
     node.push_releases(&source, &names).await;
     wait_until("the replica has all", || node.tags(&replica).len() == names.len()).await;
     let age = |id| {
-        let reader = node.registry.metadata.read_local().expect("a state");
+        let reader = node.images.store().metadata().read_local().expect("a state");
         state::manifest::manifest(&reader, id, &unused.index.digest)
             .expect("a state")
             .expect("an image")
@@ -264,13 +265,17 @@ async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
     let first = RemoveImage::of_user(source.clone(), Some(pushed_again.index.digest), Removal::Trash);
     let [amd64, arm64] = pushed_again.platforms.each_ref().map(|platform| vec![platform.digest.into()]);
     let by = node.root.author();
-    node.registry
-        .remove(RemoveImage { parts: amd64, ..first.clone() }, Some(&by))
+    store::removal::remove(node.images.store(), RemoveImage { parts: amd64, ..first.clone() }, Some(&by))
         .await
         .expect("an answer")
         .expect("a removal");
     node.put(&source, &pushed_again.index, &["pushed-again"], &Source::Push.into()).await;
-    let rest = node.registry.remove(RemoveImage { image: None, parts: arm64, ..first }, Some(&by)).await;
+    let rest = store::removal::remove(
+        node.images.store(),
+        RemoveImage { image: None, parts: arm64, ..first },
+        Some(&by),
+    )
+    .await;
     assert_eq!(rest.expect("an answer"), Ok(Vec::new()));
 
     let cached = replicate_and_evict(node, &source, &replica).await;
@@ -290,7 +295,7 @@ async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn sources_ages_and_arrivals_keep_what_is_needed() {
     with_monitored_node(async |control, root, _, registry| {
-        let node = Node { control, root, registry };
+        let node = Node { control, root, images: registry };
         // One after the other, because a change of the settings refuses the plans of the others.
         a_cache_moves_only_its_own_tags(node).await;
         adopted_tags_follow_the_new_cache(node).await;

@@ -8,6 +8,7 @@ mod history;
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::{ImageCommand, Provenance};
 use cluster_core::command::removal::Removal;
@@ -17,15 +18,16 @@ use cluster_core::state;
 use control::documents::Mode;
 use control::{Control, caches};
 use futures::future::join_all;
-use node_core::auth::actor::Actor;
 use node_core::images;
-use node_core::registry::image_deletion::ImageDeletion;
-use node_core::registry::{ManifestPut, PutSource, Registry, keep_settings};
+use node_core::images::Images;
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::{Manifest, OCI_INDEX};
 use proto::name::Reference;
 use proto::settings::{Mutability, TagMutability};
 use serde_json::{Value, json};
+use store::image_deletion::{ImageDeletion, delete_planned};
+use store::system_files::store_blob;
+use store::{ManifestPut, PutSource, keep_settings};
 
 use super::one_node::{input, silent_upstream, with_monitored_node};
 
@@ -163,7 +165,7 @@ impl Release {
 struct Node<'a> {
     control: &'a Control,
     root: &'a Actor,
-    registry: &'a Registry,
+    images: &'a Images,
 }
 
 impl Node<'_> {
@@ -194,19 +196,25 @@ impl Node<'_> {
             condition: None,
             by: self.root.author(),
         };
-        images::put(self.registry, id, put, source).await.expect("an answer").expect("a stored manifest");
+        images::put(self.images.upstreams(), id, put, source)
+            .await
+            .expect("an answer")
+            .expect("a stored manifest");
     }
 
     async fn push(&self, id: &RepositoryId, release: &Release, tag: &str, provenance: impl Into<Provenance>) {
         let provenance = provenance.into();
-        self.registry.store_blob(id, CONFIG.into(), &self.root.author()).await.expect("a stored blob");
+        store_blob(self.images.store(), id, CONFIG.into(), &self.root.author()).await.expect("a stored blob");
         join_all(release.manifests()[..3].iter().map(|part| self.put(id, part, &[], &provenance))).await;
         self.put(id, &release.index, &[tag], &provenance).await;
     }
 
     fn is_active(&self, id: &RepositoryId, one: &Built) -> bool {
-        let found =
-            state::image::image(&self.registry.metadata.read_local().expect("a state"), id, &one.digest);
+        let found = state::image::image(
+            &self.images.store().metadata().read_local().expect("a state"),
+            id,
+            &one.digest,
+        );
         found.expect("a state").is_some_and(|found| found.state.class == StorageClass::Active)
     }
 
@@ -216,7 +224,8 @@ impl Node<'_> {
 
     /// Returns the tags whose images are active. Fails unless all their platforms are, too.
     fn tags(&self, id: &RepositoryId) -> Vec<String> {
-        let (reader, mut active) = (self.registry.metadata.read_local().expect("a state"), Vec::new());
+        let (reader, mut active) =
+            (self.images.store().metadata().read_local().expect("a state"), Vec::new());
         for tag in state::tag::tags(&reader, id, None, 100).expect("a list").items {
             let digest = state::tag::tag(&reader, id, &tag).expect("a state").expect("a tag").digest;
             let whole = state::image::whole(&reader, id, &digest, state::image::Extent::Copy);
@@ -228,8 +237,8 @@ impl Node<'_> {
     }
 
     async fn pull(&self, id: &RepositoryId, one: &Built) {
-        self.registry.pulls.record(id, &one.digest, self.registry.clock.now_ms());
-        self.registry.pulls.report(&self.registry.metadata).await.expect("a recorded pull");
+        self.images.store().pulls().record(id, &one.digest, self.images.store().clock().now_ms());
+        self.images.store().pulls().report(self.images.store().metadata()).await.expect("a recorded pull");
     }
 
     async fn protect(&self, id: &RepositoryId, one: &Built) {
@@ -249,7 +258,7 @@ impl Node<'_> {
     }
 
     fn cache_of(&self, id: &RepositoryId) -> Source {
-        let settings = keep_settings(&self.registry.metadata.read_local().expect("a state"), id);
+        let settings = keep_settings(&self.images.store().metadata().read_local().expect("a state"), id);
         settings.expect("a state").cache.expect("a cache")
     }
 }
@@ -278,7 +287,7 @@ impl Pair<'_> {
     /// Plans as the cause does. `None`: the planner keeps the image.
     fn plan(&self, release: &Release) -> Option<ImageDeletion> {
         let (from, expiry) = (self.id.registry.clone(), Expiry { unpulled_since_ms: Some(0) });
-        let how = match self.column {
+        let (cause, removal) = match self.column {
             Column::User | Column::UserInCache => (Cause::User, Removal::Trash),
             Column::Rule | Column::RuleInCache => (Cause::Rule(expiry), Removal::Trash),
             Column::Archive => (Cause::Rule(Expiry::default()), Removal::Archive),
@@ -287,8 +296,8 @@ impl Pair<'_> {
             Column::Import | Column::Upstream => (Cause::Upstream(self.source.clone()), Removal::Trash),
             Column::Eviction => (Cause::Eviction, Removal::Delete),
         };
-        let reader = self.node.registry.metadata.read_local().expect("a state");
-        ImageDeletion::plan(&reader, &self.id, &Reference::Digest(release.index.digest), how)
+        let reader = self.node.images.store().metadata().read_local().expect("a state");
+        ImageDeletion::plan(&reader, &self.id, &Reference::Digest(release.index.digest), cause, removal)
             .expect("a state")
             .ok()
     }
@@ -319,7 +328,7 @@ impl Pair<'_> {
                     holder: 1,
                     duration_ms: 600_000,
                 };
-                node.registry.metadata.propose(lease.into()).await.expect("a lease");
+                node.images.store().metadata().propose(lease.into()).await.expect("a lease");
             }
             Reason::Prefetch => node.prefetch(id, "v1").await,
             Reason::Pattern => node.prefetch(id, "v*").await,
@@ -347,7 +356,8 @@ impl Pair<'_> {
     async fn finish(&self, release: &Release, mut plan: Option<ImageDeletion>) -> Option<String> {
         let Self { node, id, reason, column, is_late, is_kept, .. } = self;
         while let Some(planned) = plan.take() {
-            let result = node.registry.delete_planned(planned, &node.root.author()).await.expect("an answer");
+            let result =
+                delete_planned(node.images.store(), planned, &node.root.author()).await.expect("an answer");
             if result.is_err_and(|refusal| refusal == ImageRefusal::Changed) {
                 plan = self.plan(release);
             }
@@ -390,7 +400,7 @@ async fn run_pairs(node: Node<'_>, rows: &[(Reason, &str)], upstream: &str) -> V
 #[tokio::test(flavor = "multi_thread")]
 async fn each_reason_holds_against_its_causes_and_no_others() {
     with_monitored_node(async |control, root, _, registry| {
-        let (node, upstream) = (Node { control, root, registry }, silent_upstream().await);
+        let (node, upstream) = (Node { control, root, images: registry }, silent_upstream().await);
         let mut wrong = run_pairs(node, &OF_IMAGES, &upstream).await;
         wrong.append(&mut run_pairs(node, &OF_SETTINGS, &upstream).await);
         assert!(wrong.is_empty(), "{wrong:#?}");

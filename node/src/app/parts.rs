@@ -6,34 +6,35 @@ use std::sync::atomic::AtomicBool;
 
 use blobs::BlobStore;
 use cluster::Metadata;
-use node_core::adapters::address_book::AddressBook;
-use node_core::adapters::address_gossip::AddressGossip;
-use node_core::adapters::bucket_fetch::BucketProducer;
-use node_core::adapters::copies::CopyService;
-use node_core::adapters::deltas::Deltas;
-use node_core::adapters::exchange::{self, Fetches, Holders};
-use node_core::adapters::exchange_server;
-use node_core::adapters::holdings::HoldingsService;
-use node_core::adapters::secrets::SecretStore;
-use node_core::adapters::{hole_punching, join};
-use node_core::authority::edge::Edge;
-use node_core::cluster_clock::ClusterClock;
-use node_core::data_dir::DataDirPresence;
-use node_core::registry::Registry;
-use node_core::registry::outbound::OutboundClient;
-use node_core::registry::outbox::Outbox;
-use node_core::registry::upstream::PullThroughCache;
-use node_core::tasks::TaskRunner;
-use node_core::telemetry::audit::AuditLog;
-use node_core::telemetry::log::error_chain;
+use control::nodes::registration::{Registration, StopSignal};
+use control::storage::scrub::{Scrub, ScrubState};
+use copies::bucket_fetch::BucketProducer;
+use copies::deltas::Deltas;
+use copies::exchange::{Fetches, Holders};
+use copies::holdings::HoldingsService;
+use copies::service::CopyService;
+use copies::{exchange, exchange_server, hole_punching};
+use gates::Gates;
+use member::address_book::AddressBook;
+use member::address_gossip::AddressGossip;
+use member::authority::edge::Edge;
+use member::join;
+use member::secrets::SecretStore;
+use node_core::images::Images;
 use outgoing::Client;
 use peer::{PeerAddress, Peers};
+use runtime::data_dir::DataDirPresence;
+use runtime::tasks::TaskRunner;
+use runtime::telemetry::audit::AuditLog;
+use runtime::telemetry::log::error_chain;
+use store::outbound::OutboundClient;
+use store::outbox::Outbox;
+use store::{Store, StoreParts};
 use tokio_util::task::TaskTracker;
+use upstream::Upstreams;
 
 use super::membership;
 use crate::config::Config;
-use control::nodes::registration::{Registration, StopSignal};
-use control::storage::scrub::{Scrub, ScrubState};
 
 pub(super) struct NodeParts {
     pub(super) metadata: Metadata,
@@ -110,35 +111,27 @@ impl NodeParts {
         }
     }
 
-    pub(super) fn registry(
+    pub(super) fn images(
         &self,
         config: &Config,
         copies: &CopyService,
         edge: &Option<Edge>,
         tasks: &TaskTracker,
         outbound: OutboundClient,
-    ) -> Registry {
-        let metadata = self.metadata.clone();
-        Registry {
-            clock: Arc::new(ClusterClock::new(move || metadata.applied_log_time().unwrap_or_default())),
+    ) -> Images {
+        let store = Store::new(StoreParts {
             metadata: self.metadata.clone(),
             blobs: self.blobs.clone(),
-            staging: node_core::registry::StagingDeadlines::default(),
             copies: copies.clone(),
             edge: edge.clone(),
             outbox: self.outbox.clone(),
-            pulls: node_core::registry::PullTimes::default(),
-            meter: node_core::registry::TrafficMeter::default(),
-            source_bytes: Arc::default(),
-            rates: node_core::registry::RequestLimiter::default(),
             outbound,
-            upstreams: PullThroughCache::new(config.outgoing.upstream_ttl, tasks.clone()),
             host_names: config.host_names.clone(),
-            scans: node_core::registry::scan::ScanCaches::default(),
-            gates: node_core::registry::gate::Gates::default(),
-            recalls: node_core::registry::recall::Recalls::default(),
-            served: node_core::registry::served_images::ServedImages::default(),
-        }
+        });
+        Images::new(
+            Gates::new(store.clone()),
+            Upstreams::new(store, config.outgoing.upstream_ttl, tasks.clone()),
+        )
     }
 
     pub(super) fn scrub(&self, config: &Config, progress: Arc<ScrubState>) -> Scrub {

@@ -1,12 +1,11 @@
 //! Keeps the join token in a file until this node is a member.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::{Context, Result};
-use node_core::data_dir::write_private;
 use proto::join::JoinToken;
+use runtime::data_dir::write_private;
 
 /// File in the data directory that holds the token.
 const TOKEN_FILE: &str = "join.token";

@@ -14,7 +14,9 @@ use cli::{Format, pairs, render, warn};
 use cluster::{BootstrapConfig, OfflineState};
 use cluster_core::record::{ClusterRecord, NodeKind, format_cluster_id};
 use cluster_core::state;
+use member::node_key::NodeKey;
 use proto::digest::Digest;
+use runtime::data_dir::DataDir;
 use rustix::fs::{CWD, RenameFlags};
 use serde::Serialize;
 
@@ -22,8 +24,6 @@ use super::process::print;
 use super::restore::{
     NewCluster, PAUSED_JOBS, READ_ONLY_BUCKET, UNFINISHED_METADATA, indented_lines, new_cluster_id,
 };
-use node_core::auth::node_key::NodeKey;
-use node_core::data_dir::DataDir;
 
 /// Blobs read from the state at once.
 const PAGE_SIZE: usize = 1024;

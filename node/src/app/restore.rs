@@ -15,11 +15,14 @@ use cluster::{BootstrapConfig, Position, StorageError};
 use cluster_core::record::format_cluster_id;
 use cluster_core::state::migration::{MigrationError, add_copy, digest_of_blob, migrate_value};
 use cluster_core::view::Pair;
+use member::keyring::{Key, Keyring};
+use member::node_key::NodeKey;
 use peer::{PeerAddress, PeerKey};
 use proto::backup::BackupHeader;
 use proto::backup_file::BackupCounts;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use runtime::data_dir::DataDir;
 use serde::Serialize;
 
 use super::backup_source::{BackupSource, BlobSource, BucketArgs};
@@ -27,9 +30,6 @@ use super::blob_import::import_blobs;
 use super::home_restore;
 use super::process::print;
 use super::saved_backup::{self, CheckedBackup};
-use node_core::auth::keyring::{Key, Keyring};
-use node_core::auth::node_key::NodeKey;
-use node_core::data_dir::DataDir;
 
 /// Name of the metadata directory until it is complete.
 pub(super) const UNFINISHED_METADATA: &str = "metadata.new";

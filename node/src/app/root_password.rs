@@ -15,12 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use auth::authorizer::Authorizer;
+use auth::client_info::ClientInfo;
+use auth::{Authenticator, ROOT_USER};
 use cluster::Metadata;
 use cluster_core::access::{Action, Caller, Permission, Resource};
 use cluster_core::command::principal::{PasswordChange, SetLogin, TokenChange};
 use cluster_core::command::{Command, PrincipalCommand, Response};
 use cluster_core::record::{Owner, Redacted};
 use proto::identity::RegistryId;
+use runtime::telemetry::log::error_chain;
+use runtime::telemetry::request_id::RequestId;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
@@ -28,13 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::bootstrap;
 use super::process::print;
-use crate::config::Config;
-use crate::config::password_file;
-use node_core::auth::authorizer::Authorizer;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::{Authenticator, ROOT_USER};
-use node_core::telemetry::log::error_chain;
-use node_core::telemetry::request_id::RequestId;
+use crate::config::{Config, password_file};
 
 /// Name of the socket in the data directory.
 const SOCKET_NAME: &str = "root-password.sock";

@@ -47,7 +47,7 @@ impl Case<'_> {
     /// Needs a plain image that has passed the gate with the cluster's signature.
     pub(super) async fn check_recalled_signature(&self, trail: &Trail) {
         assert_eq!(self.refused("signed").await, BTreeSet::new());
-        let reader = self.registry.metadata.read_local().expect("a state");
+        let reader = self.images.store().metadata().read_local().expect("a state");
         let signatures =
             state::referrer::referrers(&reader, &self.id("signed"), &self.image().digest, None, None, 1);
         let request = json!({"target": signatures.expect("a list").items[0].0, "reason": "stolen key"});
@@ -82,7 +82,7 @@ impl Case<'_> {
         let mut served = Vec::new();
         for one in self.built.iter().rev().chain(&self.built) {
             let reference = one.tags.first().cloned().map_or(Reference::Digest(one.digest), Reference::Tag);
-            match images::read_here(self.registry, self.root, &self.id("held"), &reference, Purpose::BatchGet)
+            match images::read_here(self.images, self.root, &self.id("held"), &reference, Purpose::BatchGet)
                 .await
             {
                 Ok(image) => served.push(image.manifest.digest),

@@ -6,6 +6,7 @@ mod recall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
@@ -16,16 +17,15 @@ use control::images::{batch, deletion, history, list, records};
 use control::integrations::signing_rules;
 use control::{Control, gates, lifecycle};
 use futures::future::join_all;
-use node_core::auth::actor::Actor;
-use node_core::images::{self, Purpose};
-use node_core::registry::keep_settings;
-use node_core::registry::{ManifestPut, PutSource, Registry};
+use node_core::images::{self, Images, Purpose};
 use proto::digest::{Algorithm, Digest};
 use proto::image_manifests::entries;
 use proto::manifest::{Manifest, OCI_INDEX};
 use proto::name::{Reference, Tag};
 use proto::role::Role::{self, Attachment, Image, Leftover, Part};
 use serde_json::{Value, json};
+use store::system_files::store_blob;
+use store::{ManifestPut, PutSource, keep_settings};
 
 use self::Body::{DockerImage, DockerList, Index, Layers};
 use super::one_node::{input, silent_upstream, with_monitored_node};
@@ -268,7 +268,7 @@ fn build(rows: &[Row]) -> Vec<Built> {
 struct Case<'a> {
     control: &'a Control,
     root: &'a Actor,
-    registry: &'a Registry,
+    images: &'a Images,
     name: String,
     built: Vec<Built>,
     /// Whether each manifest comes before those that it names, and by its digest before its tag.
@@ -300,7 +300,7 @@ impl Case<'_> {
 
     /// Returns the manifests that can be pulled.
     fn active(&self, prefix: &str) -> BTreeSet<&str> {
-        let (reader, id) = (self.registry.metadata.read_local().expect("a state"), self.id(prefix));
+        let (reader, id) = (self.images.store().metadata().read_local().expect("a state"), self.id(prefix));
         let images = state::image::images(&reader, &id, None, 100).expect("a list").items.into_iter();
         self.names(images.filter(|one| one.image.state.class == StorageClass::Active).map(|one| one.digest))
     }
@@ -311,7 +311,7 @@ impl Case<'_> {
             .built
             .iter()
             .flat_map(|one| &one.blobs)
-            .map(|blob| self.registry.store_blob(&id, blob.clone().into(), &by));
+            .map(|blob| store_blob(self.images.store(), &id, blob.clone().into(), &by));
         join_all(stored).await.into_iter().for_each(|stored| _ = stored.expect("a stored blob"));
         let mut pushes: Vec<(&Built, Vec<Tag>)> =
             self.built.iter().map(|one| (one, one.tags.clone())).collect();
@@ -329,7 +329,7 @@ impl Case<'_> {
                 condition: None,
                 by: by.clone(),
             };
-            images::put(self.registry, &id, put, source)
+            images::put(self.images.upstreams(), &id, put, source)
                 .await
                 .expect("an answer")
                 .expect("a stored manifest");
@@ -354,8 +354,11 @@ impl Case<'_> {
             "{name}"
         );
         assert_eq!(self.names(listed(false).await.into_iter().map(|one| one.digest)), images, "{name}");
-        let count =
-            state::image::whole_images(&self.registry.metadata.read_local().expect("a state"), &id, &mut 100);
+        let count = state::image::whole_images(
+            &self.images.store().metadata().read_local().expect("a state"),
+            &id,
+            &mut 100,
+        );
         assert_eq!(count.expect("a count"), Some(images.len() as u64), "{name}");
 
         let filter = records::ReferrerFilter {
@@ -389,7 +392,7 @@ impl Case<'_> {
             );
         }
         assert_eq!(named, pushed, "{name}");
-        let reader = self.registry.metadata.read_local().expect("a state");
+        let reader = self.images.store().metadata().read_local().expect("a state");
         for prefix in ["open", "copy"] {
             let whole = whole(&reader, &self.id(prefix), &self.image().digest, Extent::Copy)
                 .expect("a state")
@@ -462,14 +465,18 @@ impl Case<'_> {
         let image =
             UpstreamImage { repository: self.id("cached"), digest: self.image().digest, last_use_ms: 0 };
         let settings =
-            keep_settings(&self.registry.metadata.read_local().expect("a state"), &image.repository);
+            keep_settings(&self.images.store().metadata().read_local().expect("a state"), &image.repository);
         self.push("cached", PutSource::Upstream(&settings.expect("a state").cache.expect("a cache"))).await;
-        let leased =
-            images::complete(self.registry, &image.repository, image.digest, images::Completion::Stored)
-                .await
-                .expect("a lease");
+        let leased = images::complete(
+            self.images.upstreams(),
+            &image.repository,
+            image.digest,
+            images::Completion::Stored,
+        )
+        .await
+        .expect("a lease");
         let evict = async || {
-            self.registry.upstreams.evict(self.registry, &image, &mut |_| Ok(true)).await.expect("an answer")
+            store::eviction::evict(self.images.store(), &image, &mut |_| Ok(true)).await.expect("an answer")
         };
         assert!(!evict().await, "{}", self.name);
         drop(leased);
@@ -488,7 +495,7 @@ impl Case<'_> {
         let mut refused = Vec::new();
         for Built { digest, .. } in &self.built {
             match images::read_here(
-                self.registry,
+                self.images,
                 self.root,
                 &self.id(prefix),
                 &Reference::Digest(*digest),
@@ -506,7 +513,7 @@ impl Case<'_> {
 
     /// Returns how many signatures of the cluster each signed manifest has.
     fn signatures(&self) -> BTreeMap<&str, usize> {
-        let (reader, id) = (self.registry.metadata.read_local().expect("a state"), self.id("signed"));
+        let (reader, id) = (self.images.store().metadata().read_local().expect("a state"), self.id("signed"));
         let count = |one: &Built| {
             let referrers =
                 state::referrer::referrers(&reader, &id, &one.digest, None, None, 100).expect("a list").items;
@@ -524,7 +531,7 @@ async fn every_shape_goes_through_every_operation() {
         signing_rules::set(control, root, control.default_registry(), json!({"rules": [rule]})).await.expect("stored");
         let cache = json!({"upstream": silent_upstream().await, "prefix": "cached"});
         control::caches::create(control, root, input(cache)).await.expect("a cache");
-        let case = |name: String, rows, is_reversed| Case { control, root, registry, name, built: build(rows), is_reversed };
+        let case = |name: String, rows, is_reversed| Case { control, root, images: registry, name, built: build(rows), is_reversed };
         let both = |(name, rows): (&str, &'static [Row])| [case(name.to_owned(), rows, false), case(format!("{name}-reversed"), rows, true)];
         let cases: Vec<Case<'_>> = SHAPES.into_iter().flat_map(both).collect();
 

@@ -2,13 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use control::edges::reporter::AbsenceSettings;
+use member::authority::edge::EdgeLimits;
+use proto::absence::{ExpectedAbsence, MIN_REMOVE_AFTER};
+use proto::cluster_key::{ClusterKey, KeyKind};
+
 use super::password_file::unreadable;
 use super::source::Values;
 use super::value::{Size, parse};
-use control::edges::reporter::AbsenceSettings;
-use node_core::authority::edge::EdgeLimits;
-use proto::absence::{ExpectedAbsence, MIN_REMOVE_AFTER};
-use proto::cluster_key::{ClusterKey, KeyKind};
 
 #[derive(Clone, Debug)]
 pub(crate) struct EdgeConfig {

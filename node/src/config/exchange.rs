@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use peer::exchange::{MIN_RATE, ServeLimits};
 use proto::daily_window::minutes;
+use store::bandwidth::{BandwidthPolicy, Budget, HourlyRate, Rate};
 
 use super::source::Values;
 use super::value::{Size, parse, parse_optional};
-use node_core::registry::bandwidth::{BandwidthPolicy, Budget, HourlyRate, Rate};
 
 /// Maximum number of parallel responses over one class of connections. Each response takes a stream, and memory for a
 /// piece.

@@ -20,20 +20,20 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use auth::Secret;
 use control::certificates::TlsSettings;
 use proto::identity::{AccountId, HostPort, NodeName, OrganizationId, Region, RegistryId, Zone};
 use proto::join::JoinToken;
+use runtime::telemetry::log::LogFormat;
+use store::bandwidth::BandwidthPolicy;
+use store::host_names::HostNames;
 
 use edge::EdgeConfig;
 pub(crate) use outgoing::OutgoingConfig;
 pub(crate) use source::Flags;
 
-use node_core::auth::Secret;
 use node_core::http::registry_host::Hosts;
 use node_core::http::trusted_proxies::TrustedProxies;
-use node_core::registry::bandwidth::BandwidthPolicy;
-use node_core::registry::host_names::HostNames;
-use node_core::telemetry::log::LogFormat;
 
 /// Checked configuration of a node.
 #[derive(Debug)]

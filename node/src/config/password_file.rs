@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 
-use node_core::auth::Secret;
+use auth::Secret;
 use proto::text_file::{secret_line, space_warning};
 
 /// Minimum length of root's password in bytes.

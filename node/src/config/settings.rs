@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use auth::Secret;
+use node_core::http::registry_host::Hosts;
 use proto::identity::{HostPort, MAX_HOSTS, Region, Zone};
 use proto::join::JoinToken;
+use store::host_names::HostNames;
 
 use super::source::{Value, Values};
 use super::value::{CloudLabel, Size, parse, parse_optional};
 use super::{Config, edge, exchange, forming, outgoing, password_file, tls};
-use node_core::auth::Secret;
-use node_core::http::registry_host::Hosts;
-use node_core::registry::host_names::HostNames;
 
 /// Minimum size of the audit log in bytes.
 const MIN_AUDIT_SIZE: u64 = 1 << 20;

@@ -67,7 +67,7 @@ fn files(values: &Values, mistakes: &mut Vec<String>) -> Option<TlsFiles> {
         (Some(cert), Some(key)) => {
             let files = TlsFiles { cert: PathBuf::from(&cert.text), key: PathBuf::from(&key.text) };
             if let Err(error) = files.load() {
-                mistakes.push(node_core::telemetry::log::error_chain(&error));
+                mistakes.push(runtime::telemetry::log::error_chain(&error));
             }
             return Some(files);
         }

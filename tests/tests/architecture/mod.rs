@@ -2,47 +2,22 @@
 //! and the licences of all dependencies.
 
 mod module_order;
+mod wall_clock;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Module of `node` or `node/core`, and the other modules of these crates that it may use.
-const ALLOWED_USES: [(&str, &[&str]); 16] = [
-    ("telemetry", &[]),
-    ("allocator", &["telemetry"]),
-    ("tasks", &["telemetry"]),
-    ("cluster_clock", &["telemetry"]),
-    ("authority", &["telemetry"]),
-    ("config", &["auth", "authority", "http", "registry", "telemetry"]),
-    ("data_dir", &[]),
-    ("http", &["telemetry"]),
-    ("auth", &["authority", "cluster_clock", "data_dir", "telemetry"]),
-    ("adapters", &["auth", "http"]),
-    ("registry", &["adapters", "authority", "cluster_clock", "telemetry"]),
-    ("edge", &["adapters", "auth", "authority", "http", "registry", "tasks", "telemetry"]),
-    ("images", &["auth", "authority", "registry"]),
-    ("layers", &["auth", "authority", "images", "registry", "telemetry"]),
-    ("api", &["adapters", "auth", "authority", "http", "images", "layers", "registry", "telemetry"]),
-    (
-        "app",
-        &[
-            "adapters",
-            "allocator",
-            "api",
-            "app",
-            "auth",
-            "authority",
-            "cluster_clock",
-            "config",
-            "data_dir",
-            "edge",
-            "http",
-            "images",
-            "registry",
-            "tasks",
-            "telemetry",
-        ],
-    ),
+const ALLOWED_USES: [(&str, &[&str]); 9] = [
+    ("allocator", &[]),
+    ("http", &[]),
+    ("config", &["http"]),
+    ("forwarder", &["http"]),
+    ("edge", &["forwarder"]),
+    ("images", &[]),
+    ("layers", &["images"]),
+    ("api", &["forwarder", "http", "images", "layers"]),
+    ("app", &["allocator", "api", "config", "edge", "forwarder", "http", "images"]),
 ];
 
 fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -170,13 +145,40 @@ fn nothing_removes_an_image_past_the_reasons_to_keep() {
         code_below("node").into_iter().filter(|(file, _)| !file.ends_with("removal/level_18.rs"))
     {
         // These make images active.
-        let activates = file.ends_with("registry/arrival.rs") || file.ends_with("images/batch.rs");
+        let activates = file.ends_with("store/src/arrival.rs") || file.ends_with("images/batch.rs");
         let banned = OLDER[..OLDER.len() - usize::from(activates)].iter();
         wrong.extend(
             banned.filter(|command| code.contains(**command)).map(|command| format!("{file}: {command}")),
         );
     }
-    assert!(wrong.is_empty(), "use `Registry::remove`: {wrong:#?}");
+    assert!(wrong.is_empty(), "use `store::removal::remove`: {wrong:#?}");
+}
+
+#[test]
+fn other_crates_store_manifests_only_through_images() {
+    let mut files = code_below("node");
+    let stores = |line: &str| {
+        line.contains("store::push::") && line.replace("restore_", "").contains("store_manifest")
+    };
+    files.retain(|(_, code)| code.lines().any(stores));
+    let files: Vec<_> = files.into_iter().map(|(file, _)| file).collect();
+    assert_eq!(files, ["node/core/src/images/change.rs"], "use `images::put`, which knows moves and edges");
+}
+
+/// Calls of methods name no module, so `module_order` would not see a circle through them.
+#[test]
+fn the_shared_handles_have_methods_only_in_their_own_file() {
+    let code = code_below("node");
+    for (handle, own) in [
+        ("Store", "node/store/src/lib.rs"),
+        ("Gates", "node/gates/src/lib.rs"),
+        ("Upstreams", "node/upstream/src/lib.rs"),
+        ("Images", "node/core/src/images/mod.rs"),
+    ] {
+        let has_methods = |(_, code): &&(String, String)| code.contains(&format!("impl {handle} {{"));
+        let files: Vec<_> = code.iter().filter(has_methods).map(|(file, _)| file).collect();
+        assert_eq!(files, [own], "write a function that takes `&{handle}`");
+    }
 }
 
 #[test]
@@ -194,7 +196,9 @@ fn handlers_of_the_oci_api_name_the_edge_and_its_outbox_only_to_forward() {
 #[test]
 fn public_async_functions_are_boxed_so_that_they_are_compiled_once() {
     let mut files = Vec::new();
-    for folder in ["control", "core", "outgoing"] {
+    for folder in
+        ["runtime", "member", "auth", "copies", "store", "gates", "upstream", "core", "control", "outgoing"]
+    {
         sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../node").join(folder).join("src"), &mut files);
     }
     let mut wrong = Vec::new();

@@ -8,20 +8,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-const SOURCES: [&str; 14] = [
+const SOURCES: [&str; 21] = [
     "cluster/core/src",
     "cluster/src",
     "node/advisories/src",
+    "node/auth/src",
     "node/blobs/src",
     "node/cli/src",
     "node/console/src",
     "node/control/src",
+    "node/copies/src",
     "node/core/src",
     "node/delta/src",
+    "node/gates/src",
+    "node/member/src",
     "node/outgoing/src",
     "node/peer/src",
+    "node/runtime/src",
     "node/scanner/src",
     "node/src",
+    "node/store/src",
+    "node/upstream/src",
     "proto/src",
 ];
 

@@ -1,6 +1,6 @@
 //! The account that a request is about.
 
-use node_core::auth::actor::Actor;
+use auth::actor::Actor;
 use proto::identity::AccountId;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -1,6 +1,8 @@
 //! Creates accounts, and resets the password of their roots. Only for callers that may manage the
 //! cluster.
 
+use auth::Secret;
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateAccount, PasswordChange, SetLogin, TokenChange};
@@ -12,8 +14,6 @@ use proto::identity::AccountId;
 
 use crate::names::PageQuery;
 use crate::{Control, Error, Result};
-use node_core::auth::Secret;
-use node_core::auth::actor::Actor;
 
 const PAGE_SIZE: usize = 1000;
 /// Minimum length of a password in characters (NIST SP 800-63B §3.1.1.2 requires 15 if there is no second factor, and

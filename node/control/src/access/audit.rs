@@ -2,13 +2,14 @@
 
 use std::io::ErrorKind;
 
-use crate::{Control, Error, Result};
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::audit::AuditPage;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use crate::{Control, Error, Result};
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
+use auth::DenialCause;
+use auth::actor::{AccessError, Actor, PolicyAction};
 use cluster_core::access::{Action, Resource};
 use cluster_core::key::RepositoryId;
 use cluster_core::state::delegation;
-use node_core::auth::DenialCause;
-use node_core::auth::actor::{AccessError, Actor, PolicyAction};
 use proto::ecr::OperationName;
 use proto::grant::{Grant, GrantPattern, Right};
 use proto::identity::{AccountId, RegistryId};

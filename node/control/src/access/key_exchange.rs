@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use macros::boxed;
-use node_core::adapters::secrets::SecretStore;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use member::secrets::SecretStore;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 /// A run sends nothing while all full nodes have the same keys.
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! Access policies of repositories and of registries. They are stored exactly as they were sent.
 
+use auth::actor::Actor;
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::{RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
@@ -8,16 +9,15 @@ use cluster_core::state;
 use cluster_core::state::delegation::outlasts_grants;
 use cluster_core::state::principal::role;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::account_setting::AccountSettings;
-use node_core::telemetry::log::error_chain;
 use proto::arn::{PrincipalArn, SessionName};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::policy::action::ActionName;
 use proto::policy::{Policy, PolicyKind};
 use proto::settings::DocumentId;
+use runtime::telemetry::log::error_chain;
 use serde_json::Value;
+use store::account_setting::AccountSettings;
 
 use super::delegation::Delegation;
 use crate::documents::{Document, Fields, JSON_FIELDS, Members, stored_as_text};

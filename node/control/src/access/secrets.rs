@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
 use cluster_core::record::AccessKeyRecord;
 use cluster_core::state::principal::access_key;
 use macros::boxed;
+use member::keyring::KeyringError;
+use member::secrets::SecretsError;
 use proto::admin::encryption_keys::{EncryptionKey, EncryptionKeys, KeyRotation};
 use proto::credential::AccessKeyId;
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, Result};
-use node_core::adapters::secrets::SecretsError;
-use node_core::auth::actor::Actor;
-use node_core::auth::keyring::KeyringError;
 
 /// Access keys read from the state at once.
 const PAGE_SIZE: usize = 500;
@@ -29,7 +29,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<EncryptionKeys> {
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
     for_each_access_key(control, |_, record| *counts.entry(record.secret.key_number).or_default() += 1)?;
     // Also lists keys that another node created and this node has not received yet.
-    let mut numbers = control.registry.outbound.secrets.key_numbers();
+    let mut numbers = control.store.outbound().secrets.key_numbers();
     numbers.reverse();
     let unknown: Vec<u32> = counts.keys().copied().filter(|number| !numbers.contains(number)).collect();
     let key = |number: u32| EncryptionKey {
@@ -46,7 +46,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<EncryptionKeys> {
 pub async fn rotate(control: &Control, actor: &Actor) -> Result<KeyRotation> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.metadata.wait_until_current().await?;
-    let current_number = control.registry.outbound.secrets.newest_key_number().await?;
+    let current_number = control.store.outbound().secrets.newest_key_number().await?;
     let (mut access_keys, mut damaged) = (0, BTreeSet::new());
     // A secret that cannot be decrypted keeps its old key for ever, so it is no sign of an interrupted rotation.
     let mut is_new = true;
@@ -56,7 +56,7 @@ pub async fn rotate(control: &Control, actor: &Actor) -> Result<KeyRotation> {
             break;
         }
     }
-    let number = if is_new { control.registry.outbound.secrets.rotate().await? } else { current_number };
+    let number = if is_new { control.store.outbound().secrets.rotate().await? } else { current_number };
     // Another node may have encrypted a secret with the old key meanwhile. The next pass finds it.
     for _ in 0..MAX_PASSES {
         control.metadata.wait_until_current().await?;
@@ -83,7 +83,7 @@ async fn unseal(
     record: &AccessKeyRecord,
     damaged: &mut BTreeSet<AccessKeyId>,
 ) -> Result<Option<Vec<u8>>> {
-    match control.registry.outbound.secrets.unseal(id.as_str(), &record.secret).await {
+    match control.store.outbound().secrets.unseal(id.as_str(), &record.secret).await {
         Ok(secret) => Ok(Some(secret)),
         Err(
             SecretsError::KeyLost
@@ -123,7 +123,7 @@ fn for_each_access_key(control: &Control, mut visit: impl FnMut(AccessKeyId, Acc
 /// Encrypts the secret with the newest key. Returns false if the access key was deleted or encrypted again meanwhile,
 /// which needs no action.
 async fn reseal(control: &Control, id: AccessKeyId, record: &AccessKeyRecord, secret: &[u8]) -> Result<bool> {
-    let encrypted = control.registry.outbound.secrets.seal(id.as_str(), secret).await?;
+    let encrypted = control.store.outbound().secrets.seal(id.as_str(), secret).await?;
     let command = PrincipalCommand::ReencryptAccessKey {
         id,
         previous_key_number: record.secret.key_number,

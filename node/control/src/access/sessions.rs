@@ -1,15 +1,15 @@
 //! Sessions of people in a browser.
 
+use auth::actor::Actor;
+use auth::client_info::ClientInfo;
+use auth::console_session::ConsoleSession;
+use auth::login::login;
+use auth::{AuthError, AuthMethod, Identity, Secret};
 use cluster_core::command::PrincipalCommand;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::console_session::ConsoleSession;
-use node_core::auth::login::login;
-use node_core::auth::{AuthError, AuthMethod, Identity, Secret};
-use node_core::telemetry::log::error_chain;
 use proto::admin::caller::CallerInfo;
 use proto::identity::RegistryId;
+use runtime::telemetry::log::error_chain;
 
 use crate::{Control, Error, Result};
 

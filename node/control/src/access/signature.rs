@@ -3,24 +3,24 @@
 //! Only the node that receives the request checks its signature. The access key's record is in this node's state. The
 //! secret is decrypted once for each day, region and service. After that, the derived signing key is cached.
 
-use crate::Control;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use auth::{AuthError, AuthMethod, Authenticator, Basis, Identity};
 use cluster::{Metadata, ReadError};
 use cluster_core::state;
 use lru::LruCache;
 use macros::boxed;
+use member::authority::NoAuthority;
+use member::secrets::{SecretStore, SecretsError};
 use parking_lot::Mutex;
 use proto::credential::AccessKeyId;
 use proto::digest::Digest;
 use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey};
 
 use super::temporary_credentials;
-use node_core::adapters::secrets::{SecretStore, SecretsError};
-use node_core::auth::{AuthError, AuthMethod, Authenticator, Basis, Identity};
-use node_core::authority::NoAuthority;
+use crate::Control;
 
 /// Maximum difference between a client's clock and this node's.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
@@ -61,7 +61,7 @@ pub struct SignatureVerifier {
 
 impl SignatureVerifier {
     pub fn new(control: &Control) -> Result<Self, SigV4Error> {
-        let (metadata, secrets) = (control.metadata.clone(), control.registry.outbound.secrets.clone());
+        let (metadata, secrets) = (control.metadata.clone(), control.store.outbound().secrets.clone());
         let signing_keys = Mutex::new(LruCache::sparse(SIGNING_KEY_CAPACITY));
         let authenticator = control.node.authenticator.clone();
         Ok(Self { authenticator, metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })

@@ -1,14 +1,14 @@
 //! Temporary credentials for roles and users, as the Security Token Service (STS) issues them.
 
+use auth::Identity;
+use auth::actor::Actor;
+use auth::client_info::ClientInfo;
+use auth::web_identity::{AssumedRole, RoleRequest, WebIdentityError};
 use cluster_core::access::{Caller, Permission, Resource};
 use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::principal_info::principal_info;
 use cluster_core::state::principal::role;
 use macros::boxed;
-use node_core::auth::Identity;
-use node_core::auth::actor::Actor;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::web_identity::{AssumedRole, RoleRequest, WebIdentityError};
 use proto::arn::{EntityName, SessionName};
 use proto::identity::AccountId;
 use proto::policy::action::ActionName;

@@ -5,18 +5,17 @@
 //! its principal is deleted, if that principal's tokens are revoked, if the access key that created the session is
 //! disabled, or with the sessions of the provider through which it began.
 
+use auth::provider::ProviderSession;
+use auth::{AuthMethod, Basis, Identity};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_core::access::Caller;
 use cluster_core::state::rewind::MIN_REWIND_MS;
+use member::secrets::{SecretStore, SecretsError};
 use proto::arn::{EntityName, PrincipalArn};
 use proto::credential::AccessKeyId;
 use proto::sigv4::SecretKey;
 use serde::{Deserialize, Serialize};
-
-use node_core::adapters::secrets::{SecretStore, SecretsError};
-use node_core::auth::provider::ProviderSession;
-use node_core::auth::{AuthMethod, Basis, Identity};
 
 use crate::Control;
 
@@ -99,7 +98,7 @@ pub(super) async fn issue(
     };
     // Serializing texts and numbers cannot fail.
     let content = serde_json::to_vec(&content).unwrap_or_default();
-    let token = control.registry.outbound.secrets.seal_as_text(&key_id, &content).await?;
+    let token = control.store.outbound().secrets.seal_as_text(&key_id, &content).await?;
     Ok(Credentials { key_id, secret, token, ends_ms })
 }
 

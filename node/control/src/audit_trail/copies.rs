@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use node_core::telemetry::audit_files::{Lines, LogFiles, Position};
 use parking_lot::Mutex;
 use proto::identity::NodeId;
+use runtime::telemetry::audit_files::{Lines, LogFiles, Position};
 use serde::{Deserialize, Serialize};
 
 /// Time after the last call of its origin at which a copy is deleted.

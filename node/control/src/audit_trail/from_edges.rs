@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use cluster_core::record::NodeRecord;
-use node_core::telemetry::audit::AuditLog;
-use node_core::telemetry::audit_files::Position;
-use node_core::telemetry::log::now_ms;
 use parking_lot::Mutex;
 use proto::admin::audit::{AuditEntry, EntryOrigin};
 use proto::identity::NodeId;
+use runtime::telemetry::audit::AuditLog;
+use runtime::telemetry::audit_files::Position;
+use runtime::wall_clock::now_ms;
 use serde::{Deserialize, Serialize};
 
 /// Bytes of entries that an edge sends: in one call, and in a day.

@@ -13,10 +13,10 @@ mod to_partner;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use node_core::auth::node_key::derive_node_id;
-use node_core::telemetry::audit::AuditLog;
-use node_core::telemetry::audit_files::LogFiles;
+use member::node_key::derive_node_id;
 use peer::Protocol;
+use runtime::telemetry::audit::AuditLog;
+use runtime::telemetry::audit_files::LogFiles;
 
 pub(crate) use self::read::find_pullers;
 pub use self::read::{list, pulls};
@@ -45,13 +45,13 @@ impl Trail {
         if control.is_edge() {
             return;
         }
-        let (trail, registry) = (self.clone(), control.registry.clone());
-        control.registry.copies.peers.serve(Protocol::Report, move |key, message| {
-            let (trail, registry) = (trail.clone(), registry.clone());
+        let (trail, store) = (self.clone(), control.store.clone());
+        control.store.copies().peers.serve(Protocol::Report, move |key, message| {
+            let (trail, store) = (trail.clone(), store.clone());
             let answer = move || {
                 trail.answer(
-                    &Incoming::read(&registry, derive_node_id(key.as_bytes())?, &message)?,
-                    registry.clock.now_ms(),
+                    &Incoming::read(&store, derive_node_id(key.as_bytes())?, &message)?,
+                    store.clock().now_ms(),
                 )
             };
             async move { tokio::task::spawn_blocking(answer).await.ok()? }

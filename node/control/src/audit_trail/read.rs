@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use auth::actor::Actor;
+use auth::authorizer::pulled_resource;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
@@ -12,16 +14,13 @@ use cluster_core::state;
 use cluster_core::state::image::{Extent, trashed_whole, whole};
 use futures::future::join_all;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::auth::authorizer::pulled_resource;
-use node_core::telemetry::audit_files::{Position, parse_position};
-use node_core::telemetry::audit_search::{Found, Pullers, Search};
 use proto::admin::audit::{AuditEntry, EntryOrigin};
 use proto::admin::audit_trail::{AuditTrail, Gap, ImagePulls, MAX_LAST, Puller, PullsQuery, TrailQuery};
 use proto::digest::Digest;
 use proto::identity::NodeId;
-
 use proto::name::Reference;
+use runtime::telemetry::audit_files::{Position, parse_position};
+use runtime::telemetry::audit_search::{Found, Pullers, Search};
 use serde::{Deserialize, Serialize};
 
 use super::Trail;
@@ -80,15 +79,9 @@ impl Trail {
             let trail = self.clone();
             return tokio::task::spawn_blocking(move || trail.search(&request)).await.ok()?;
         }
-        call(
-            &control.registry,
-            node,
-            Topic::AuditSearch,
-            &request,
-            request.search.time_limit() + TRANSFER_TIME,
-        )
-        .await
-        .ok()
+        call(&control.store, node, Topic::AuditSearch, &request, request.search.time_limit() + TRANSFER_TIME)
+            .await
+            .ok()
     }
 
     /// `search` gets the node whose logs are searched, and whether they are a copy.

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::audit_files::{Lines, Position};
 use proto::admin::audit::AuditEntry;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::audit_files::{Lines, Position};
 use serde::{Deserialize, Serialize};
 
 use super::Trail;
@@ -66,8 +66,7 @@ impl PeriodicTask for AuditSender {
         if self.called.is_some() {
             return Ok(());
         }
-        let (before, today) =
-            (self.sent.clone(), self.control.registry.clock.now_ms() / 1000 / DAY.as_secs());
+        let (before, today) = (self.sent.clone(), self.control.store.clock().now_ms() / 1000 / DAY.as_secs());
         if self.sent.day != today {
             (self.sent.day, self.sent.bytes) = (today, 0);
         }
@@ -127,7 +126,7 @@ impl AuditSender {
         self.called = Some(Instant::now());
         let bytes = self.sent.bytes + batch.size();
         let is_stored = bytes <= MAX_DAILY_BYTES
-            && call::<()>(&self.control.registry, to, Topic::AuditEntries, batch, CALL_TIMEOUT).await.is_ok();
+            && call::<()>(&self.control.store, to, Topic::AuditEntries, batch, CALL_TIMEOUT).await.is_ok();
         self.failures = if is_stored { 0 } else { self.failures.saturating_add(1) };
         if is_stored {
             self.sent.bytes = bytes;

@@ -5,9 +5,9 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::audit_files::{LogFiles, Position};
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::audit_files::{LogFiles, Position};
 
 use super::Trail;
 use super::copies::Chunk;
@@ -53,12 +53,12 @@ impl PeriodicTask for AuditCopier {
         if self.cleaned.elapsed() >= DAY {
             self.cleaned = Instant::now();
             tokio::task::block_in_place(|| {
-                self.trail.copies.delete_old(self.control.registry.clock.now_ms())
+                self.trail.copies.delete_old(self.control.store.clock().now_ms())
             })?;
         }
         let Some(partner) = self.choose_partner() else { return Ok(()) };
         while let Some(chunk) = tokio::task::block_in_place(|| self.next_chunk())? {
-            let ends = call(&self.control.registry, partner, Topic::AuditCopy, &chunk, CALL_TIMEOUT).await;
+            let ends = call(&self.control.store, partner, Topic::AuditCopy, &chunk, CALL_TIMEOUT).await;
             (self.ends, self.called) = (ends.ok(), Instant::now());
             self.failing_since = ends.is_err().then(|| self.failing_since.unwrap_or(self.called));
             if let Err(error) = ends
@@ -104,7 +104,7 @@ impl AuditCopier {
 
     /// Prefers another zone of the same region. Among equals it is the next id, so that each node gets about one copy.
     fn choose_partner(&mut self) -> Option<NodeId> {
-        let (this, nodes) = (self.control.this_node(), full_nodes(&self.control.registry));
+        let (this, nodes) = (self.control.this_node(), full_nodes(&self.control.store));
         let (_, own) = nodes.iter().find(|(node, _)| *node == this)?;
         let best = nodes.iter().filter(|(node, _)| *node != this).min_by_key(|(node, record)| {
             let (failure, is_far) =
@@ -127,15 +127,14 @@ impl AuditCopier {
 
     /// Sends the copies whose sender has left the cluster. So the entries of a removed node stay on two disks.
     async fn pass_on(&mut self, partner: NodeId) -> io::Result<()> {
-        let (registry, copies) = (&self.control.registry, &self.trail.copies);
-        let members: BTreeSet<u64> = full_nodes(registry).iter().map(|(node, _)| node.get()).collect();
+        let (store, copies) = (&self.control.store, &self.trail.copies);
+        let members: BTreeSet<u64> = full_nodes(store).iter().map(|(node, _)| node.get()).collect();
         for (origin, label) in tokio::task::block_in_place(|| copies.list()) {
             let mut ends = None;
             while !members.contains(&label.sender) && !self.passed_on.contains(&origin) {
                 let chunk = tokio::task::block_in_place(|| read_chunk(&copies.files(origin), ends))?;
                 let chunk = Chunk { copy_of: Some(label.clone()), ..chunk };
-                let Ok(new_ends) = call(registry, partner, Topic::AuditCopy, &chunk, CALL_TIMEOUT).await
-                else {
+                let Ok(new_ends) = call(store, partner, Topic::AuditCopy, &chunk, CALL_TIMEOUT).await else {
                     return Ok(());
                 };
                 if ends.replace(new_ends) == Some(new_ends) || chunk.is_last {

@@ -1,12 +1,12 @@
 //! Scheduled backups in a directory: a file `<time>.backup` for each, and `blobs/` with the blobs of all.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use blobs::{BlobCopy, BlobError, Reader};
 use proto::admin::backup::LastBackup;
 use proto::backup::blob_path;
+use store::RegistryError;
 use tempfile::TempPath;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
@@ -15,7 +15,6 @@ use tokio::task::spawn_blocking;
 use super::retention::{UNFINISHED_PREFIX, delete_expired};
 use super::state_export::StateExport;
 use crate::job_run::error::JobError;
-use node_core::registry::RegistryError;
 
 /// Bytes that are written at once.
 const CHUNK_SIZE: usize = 1 << 20;

@@ -3,16 +3,17 @@
 
 use std::io;
 
+use auth::actor::Actor;
 use blobs::Reader;
 use bytes::Bytes;
 use cluster_core::access::Action;
 use cluster_core::state;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::{OpenBlob, RegistryError};
-use node_core::telemetry::log::error_chain;
 use proto::digest::Digest;
+use runtime::telemetry::log::error_chain;
+use store::fetch::{fetched_bytes, open_blob_once};
+use store::{OpenBlob, RegistryError};
 
 use super::state_export::StateExport;
 use crate::{Control, Error, Result};
@@ -61,10 +62,10 @@ pub async fn blob(control: &Control, actor: &Actor, digest: &str) -> Result<Blob
     let record = state::blob::blob(&control.metadata.read_local()?, &digest)?;
     let record = record.ok_or(Error::NotFound("there is no such blob"))?;
     let (copy, size) = (record.to_copy(digest), record.size);
-    let bytes = match control.registry.open_blob_once(&copy, &record).await {
+    let bytes = match open_blob_once(&control.store, &copy, &record).await {
         Ok(OpenBlob::Local(reader)) => verified_bytes(reader).boxed(),
         Ok(OpenBlob::Passing(passing)) => passing.bytes(0..size),
-        Ok(OpenBlob::Fetching(fetch)) => control.registry.fetched_bytes(&fetch, &copy, 0..size).boxed(),
+        Ok(OpenBlob::Fetching(fetch)) => fetched_bytes(&control.store, &fetch, &copy, 0..size).boxed(),
         Err(error) => {
             tracing::warn!(%digest, reason = %error_chain(&error), "cannot send a blob for a backup");
             return Err(Error::Unavailable("no complete copy of the blob can be read now"));

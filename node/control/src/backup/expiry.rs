@@ -42,7 +42,7 @@ async fn count_backups(control: &Control, target: &BackupTarget, schedule: &Back
             }
         }
         BackupTarget::Bucket(_) => {
-            let opened = bucket::open(&control.registry, &schedule.bucket()).await.ok()?;
+            let opened = bucket::open(&control.store, &schedule.bucket()).await.ok()?;
             names.extend(bucket::list_backups(&opened).await.ok()?.into_iter().map(|backup| backup.name));
         }
         BackupTarget::Registry { .. } => {}

@@ -22,18 +22,18 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, 
 use cluster_core::command::{Command, Response};
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
+use copies::service::CopyError;
 use futures::StreamExt as _;
 use peer::exchange::FetchError;
 use proto::admin::backup::{BackupSchedule, LastBackup, StoredBackupSchedule};
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
+use runtime::telemetry::log::error_chain;
+use store::{RegistryError, Store};
 
 use crate::job_run::error::JobError;
 pub(crate) use crate::job_run::error::RESTORED_SCHEDULE;
 use crate::job_run::progress::{JobProgress, JobResult};
-use node_core::adapters::copies::CopyError;
-use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::error_chain;
 pub use schedule::{CurrentSchedule, assignee, due_request};
 pub use state_export::StateExport;
 use target::Target;
@@ -70,26 +70,26 @@ enum BlobResult {
 }
 
 /// Makes one backup. If garbage collection drops a blob before it is copied, begins again with the newer metadata.
-pub(crate) async fn run(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
+pub(crate) async fn run(store: &Store, progress: &JobProgress) -> Result<JobResult, JobError> {
     let mut copied_bytes = 0;
     for _ in 0..MAX_RESTARTS {
-        if let Some(result) = attempt(registry, progress, OnDeletion::Restart, &mut copied_bytes).await? {
+        if let Some(result) = attempt(store, progress, OnDeletion::Restart, &mut copied_bytes).await? {
             return Ok(result);
         }
     }
-    attempt(registry, progress, OnDeletion::CountAsMissing, &mut copied_bytes)
+    attempt(store, progress, OnDeletion::CountAsMissing, &mut copied_bytes)
         .await?
         .ok_or(RegistryError::Unexpected.into())
 }
 
 /// Returns `None` if the backup has to begin again. `copied_bytes` is the sum of all attempts.
 async fn attempt(
-    registry: &Registry,
+    store: &Store,
     progress: &JobProgress,
     on_deletion: OnDeletion,
     copied_bytes: &mut u64,
 ) -> Result<Option<JobResult>, JobError> {
-    let reader = registry.metadata.read().await?;
+    let reader = store.metadata().read().await?;
     let Some(current) = CurrentSchedule::read(&reader)? else {
         return Ok(Some(JobResult::complete("there is no schedule")));
     };
@@ -114,10 +114,10 @@ async fn attempt(
         missing_blobs: 0,
         prune_failure: None,
     };
-    let target = Target::start(registry, &current, run_number, &last.name, export).await?;
+    let target = Target::start(store, &current, run_number, &last.name, export).await?;
     let mut saved = Vec::with_capacity(blobs.len());
     for page in blobs.chunks(PAGE_SIZE) {
-        let copies: Vec<_> = page.iter().map(|copy| copy_blob(registry, &target, *copy)).collect();
+        let copies: Vec<_> = page.iter().map(|copy| copy_blob(store, &target, *copy)).collect();
         let mut copies = futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_BLOBS);
         while let Some(copied) = copies.next().await {
             let (BlobCopy { digest, size, .. }, result) = copied?;
@@ -136,7 +136,7 @@ async fn attempt(
     }
     last.copied_bytes = *copied_bytes;
     let schedule = &current.stored.schedule;
-    last.prune_failure = target.finish(registry, &last.name, schedule.keep, &blobs, &saved).await?;
+    last.prune_failure = target.finish(store, &last.name, schedule.keep, &blobs, &saved).await?;
     if let Some(reason) = &last.prune_failure {
         tracing::warn!(
             place = schedule.target,
@@ -145,35 +145,35 @@ async fn attempt(
         );
     }
     let summary = last.describe();
-    store_result(registry, schedule, last).await?;
+    store_result(store, schedule, last).await?;
     Ok(Some(JobResult::complete(summary)))
 }
 
 async fn copy_blob(
-    registry: &Registry,
+    store: &Store,
     target: &Target,
     copy: BlobCopy,
 ) -> Result<(BlobCopy, BlobResult), JobError> {
     if target.has_blob(&copy).await? {
         return Ok((copy, BlobResult::Kept));
     }
-    if let Some(blob) = open_blob(registry, &copy).await? {
+    if let Some(blob) = open_blob(store, &copy).await? {
         target.put_blob(blob).await?;
         return Ok((copy, BlobResult::Copied));
     }
-    let record = state::blob::blob(&registry.metadata.read_local()?, &copy.digest)?;
+    let record = state::blob::blob(&store.metadata().read_local()?, &copy.digest)?;
     let is_deleted = record.is_none_or(|record| record.generation != copy.generation);
     Ok((copy, if is_deleted { BlobResult::Deleted } else { BlobResult::Missing }))
 }
 
 /// Opens a blob, after fetching it to this node's disk if necessary. `None`: no node can send it now.
-async fn open_blob(registry: &Registry, copy: &BlobCopy) -> Result<Option<Reader>, JobError> {
+async fn open_blob(store: &Store, copy: &BlobCopy) -> Result<Option<Reader>, JobError> {
     let timeout = FETCH_TIMEOUT + Duration::from_secs(copy.size / MIN_FETCH_RATE);
-    let fetched = tokio::time::timeout(timeout, registry.copies.fetch_and_open(copy, true)).await;
+    let fetched = tokio::time::timeout(timeout, store.copies().fetch_and_open(copy, true)).await;
     let reason = match fetched {
         Ok(Ok(reader)) => return Ok(Some(reader)),
         // After an outage of the bucket, backups without most blobs would have displaced the good ones.
-        Ok(Err(CopyError::Fetch(error @ FetchError::Source(_)))) if registry.copies.bucket().has(copy) => {
+        Ok(Err(CopyError::Fetch(error @ FetchError::Source(_)))) if store.copies().bucket().has(copy) => {
             return Err(RegistryError::from(error).into());
         }
         Ok(Err(error @ (CopyError::Fetch(_) | CopyError::Blob(BlobError::Missing | BlobError::Damaged)))) => {
@@ -188,13 +188,9 @@ async fn open_blob(registry: &Registry, copy: &BlobCopy) -> Result<Option<Reader
 }
 
 /// Stores the result with the schedule, unless the schedule has another target now.
-async fn store_result(
-    registry: &Registry,
-    schedule: &BackupSchedule,
-    last: LastBackup,
-) -> Result<(), JobError> {
+async fn store_result(store: &Store, schedule: &BackupSchedule, last: LastBackup) -> Result<(), JobError> {
     for _ in 0..MAX_ATTEMPTS {
-        let reader = registry.metadata.read().await?;
+        let reader = store.metadata().read().await?;
         let current = CurrentSchedule::read(&reader)?;
         drop(reader);
         let Some(current) = current.filter(|current| current.stored.schedule.has_same_target(schedule))
@@ -211,7 +207,7 @@ async fn store_result(
             jobs: vec![Job::Backup],
         });
         if let Response::DocumentStored { .. } =
-            registry.metadata.propose(Command::Repository(Box::new(put))).await?
+            store.metadata().propose(Command::Repository(Box::new(put))).await?
         {
             return Ok(());
         }

@@ -2,7 +2,6 @@
 
 use blobs::{BlobCopy, Reader};
 use bytes::Bytes;
-use node_core::registry::outbound::LocalLayer;
 use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
 use proto::backup_artifact::{
     BLOBS_TYPE, EMPTY_CONFIG, MANIFEST_TYPE, MAX_LAYERS, STATE_TYPE, index, manifest, sized,
@@ -10,10 +9,11 @@ use proto::backup_artifact::{
 use proto::bundle::SizedDigest;
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
+use store::RegistryError;
+use store::outbound::LocalLayer;
 
 use super::state_export::StateExport;
 use crate::job_run::error::JobError;
-use node_core::registry::RegistryError;
 
 /// Bytes of metadata in one layer. They are in memory until the layer is sent.
 const STATE_LAYER_SIZE: usize = 16 << 20;

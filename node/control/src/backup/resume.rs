@@ -1,14 +1,14 @@
 //! Resumes the jobs that a restore has paused (`cluster_core::state::migration`).
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::RegistryResult;
 use proto::admin::backup::{BackupScheduleRequest, BackupTarget, Resumed};
+use store::RegistryResult;
 
 use super::schedule::CurrentSchedule;
 use super::schedule_changes;

@@ -1,7 +1,6 @@
 //! When and where the cluster makes backups, and the result of the last one.
 
-use crate::backup::expiry;
-use crate::documents::{Document, Edit, Fields, Format, Mode, field, retry, stored_as_json, take_input};
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
@@ -19,11 +18,11 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
 use crate::backup::bucket::setup::{self, Setup};
-use crate::backup::{CurrentSchedule, RESTORED_SCHEDULE};
+use crate::backup::{CurrentSchedule, RESTORED_SCHEDULE, expiry};
+use crate::documents::{Document, Edit, Fields, Format, Mode, field, retry, stored_as_json, take_input};
 use crate::integrations::check_credential;
 use crate::names::find_node;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
 
 const NO_SCHEDULE: Error =
     Error::NotFound("there are no scheduled backups: see `shoal backup schedule --help`");

@@ -6,9 +6,9 @@ use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{key_after, read_chunk};
 use proto::backup::{BackupHeader, Encoder, ReferencedBlob};
 use proto::digest::Digest;
+use store::RegistryError;
 
 use crate::job_run::error::JobError;
-use node_core::registry::RegistryError;
 
 /// Approximate bytes of state in one chunk.
 const CHUNK_SIZE: usize = 256 << 10;

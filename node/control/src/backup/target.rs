@@ -4,6 +4,8 @@ use blobs::{BlobCopy, Reader};
 use proto::admin::backup::BackupTarget;
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
+use store::Store;
+use store::outbound::OutboundError;
 
 use super::bucket::unfinished::BucketBackup;
 use super::directory::BackupDirectory;
@@ -11,8 +13,6 @@ use super::remote::BackupRepository;
 use super::schedule::CurrentSchedule;
 use super::state_export::StateExport;
 use crate::job_run::error::JobError;
-use node_core::registry::Registry;
-use node_core::registry::outbound::OutboundError;
 
 /// Backup that has its metadata, but no name yet.
 pub(super) enum Target {
@@ -24,7 +24,7 @@ pub(super) enum Target {
 impl Target {
     /// Saves the metadata at the place that the schedule names. `run_number` is that of the job at the time of `export`.
     pub(super) async fn start(
-        registry: &Registry,
+        store: &Store,
         current: &CurrentSchedule,
         run_number: Option<u64>,
         name: &str,
@@ -40,12 +40,12 @@ impl Target {
             BackupTarget::Registry { url, repository } => {
                 let credential = schedule.credential.as_deref().map(str::parse::<DocumentId>).transpose();
                 let credential = credential.map_err(|_| OutboundError::Settings)?;
-                let remote = registry.outbound.remote(registry, &current.registry, &url, credential.as_ref());
+                let remote = store.outbound().remote(store, &current.registry, &url, credential.as_ref());
                 let (client, _) = remote.await?;
                 Ok(Self::Registry(Box::new(BackupRepository::start(client, repository, export).await?)))
             }
             BackupTarget::Bucket(_) => {
-                let backup = BucketBackup::start(registry, current, run_number, name, export).await?;
+                let backup = BucketBackup::start(store, current, run_number, name, export).await?;
                 Ok(Self::Bucket(Box::new(backup)))
             }
         }
@@ -71,7 +71,7 @@ impl Target {
     /// `needed` are the blobs that the backup lists, `saved` those of them that the target has.
     pub(super) async fn finish(
         self,
-        registry: &Registry,
+        store: &Store,
         name: &str,
         keep: u32,
         needed: &[BlobCopy],
@@ -80,7 +80,7 @@ impl Target {
         match self {
             Self::Directory(directory) => directory.finish(name, keep).await,
             Self::Registry(repository) => repository.finish(name, saved).await.map(|()| None),
-            Self::Bucket(bucket) => bucket.finish(registry, name, keep, needed).await,
+            Self::Bucket(bucket) => bucket.finish(store, name, keep, needed).await,
         }
     }
 }

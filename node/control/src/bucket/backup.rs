@@ -8,9 +8,9 @@ use blobs::BlobCopy;
 use cluster_core::plan::bucket::expired_backups;
 use cluster_core::state;
 use cluster_core::state::bucket::MAX_WRITE_MS;
-use node_core::registry::{Registry, RegistryError};
 use proto::admin::bucket::BucketBackup;
 use proto::bucket::layout::backup_object;
+use store::{RegistryError, Store};
 
 use super::job::{BucketJob, NOT_ACTIVE};
 use crate::backup::StateExport;
@@ -26,13 +26,13 @@ const MAX_AGE_MS: u64 = 24 * 60 * 60 * 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(
-    registry: &Registry,
+    store: &Store,
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let Some(job) = BucketJob::start(registry).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
+    let Some(job) = BucketJob::start(store).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
     let (client, began) = (&job.bucket.client, Instant::now());
-    let (backups, reader) = (list_backups(client).await?, registry.metadata.read().await?);
+    let (backups, reader) = (list_backups(client).await?, store.metadata().read().await?);
     let time_ms = state::log_time(&reader)?;
     let last = job.bucket.current.stored.backup.as_ref().filter(|last| {
         !is_requested
@@ -60,7 +60,7 @@ pub(crate) async fn run(
         return Ok(JobResult::complete(format!("nothing has changed since {}", last.name)));
     }
     let name = backup_name(time_ms);
-    let object = metadata::send(registry, client, &job.key, &name, export).await?;
+    let object = metadata::send(store, client, &job.key, &name, export).await?;
     let sending = began.elapsed();
     if let Some(reason) = wait_for_blobs(&job, waiting, time_ms, progress).await? {
         return Ok(JobResult {
@@ -91,7 +91,7 @@ async fn wait_for_blobs(
     // Nodes upload in the order of the digests.
     waiting.reverse();
     loop {
-        let reader = job.registry.metadata.read().await?;
+        let reader = job.store.metadata().read().await?;
         if state::bucket::bucket(&reader)? != Some(job.bucket.current.record) {
             return Ok(Some("the bucket was changed"));
         }

@@ -2,13 +2,13 @@
 //!
 //! The document is stored before the record, so that nodes know the address once they rely on the bucket.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::{BucketCommand, Command, JobChange, JobCommand, Response};
 use cluster_core::record::{Job, REPLICAS, RegistryDocument, format_cluster_id};
 use cluster_core::state;
+use copies::bucket::CurrentBucket;
 use macros::boxed;
-use node_core::adapters::bucket::CurrentBucket;
-use node_core::auth::actor::Actor;
 use proto::admin::backup::StoredBackupSchedule;
 use proto::admin::bucket::{
     BucketLocation, BucketStatus, RemoveBucket, SetBucket, SetBucketResponse, StoredBucket,

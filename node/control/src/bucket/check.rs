@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use auth::actor::Actor;
 use blobs::BlobCopy;
 use cluster_core::access::Action;
 use cluster_core::state;
+use copies::bucket::{Connection, ObjectError};
 use futures::{StreamExt as _, stream};
 use macros::boxed;
-use node_core::adapters::bucket::{Connection, ObjectError};
-use node_core::auth::actor::Actor;
 use proto::admin::bucket::{BucketCheck, CheckBucket, CheckPosition, ObjectFault};
 use proto::blob::leaf_count;
 use proto::digest::Digest;
@@ -58,7 +58,7 @@ pub async fn next_part(control: &Control, actor: &Actor, request: CheckBucket) -
         position.after = Some(name);
     }
     let read = async {
-        let bucket = control.registry.copies.bucket().clone().connect().await?;
+        let bucket = control.store.copies().bucket().clone().connect().await?;
         bucket.check_owner().await?;
         find_faults(&bucket, readings.clone()).await
     };

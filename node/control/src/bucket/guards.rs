@@ -4,7 +4,7 @@ use cluster_core::plan::bucket::bytes_to_take_back;
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::BucketRecord;
 use cluster_core::state;
-use node_core::adapters::bucket::CurrentBucket;
+use copies::bucket::CurrentBucket;
 use proto::admin::bucket::BucketLocation;
 use proto::size;
 
@@ -35,7 +35,7 @@ pub(super) async fn check_same_objects(
     }
     // If the present bucket is gone, an incomplete copy is the best that is left.
     if (&present.url, &present.endpoint) == (&location.url, &location.endpoint)
-        || !control.registry.copies.bucket().is_trusted()
+        || !control.store.copies().bucket().is_trusted()
     {
         return Ok(());
     }
@@ -46,7 +46,7 @@ pub(super) async fn check_same_objects(
         })
     })?;
     let bucket =
-        control.registry.outbound.bucket(&control.metadata, location).await.map_err(Error::conflict)?;
+        control.store.outbound().bucket(&control.metadata, location).await.map_err(Error::conflict)?;
     let (count, missing) = missing_objects(&bucket, &blobs).await.map_err(Error::conflict)?;
     if missing.is_empty() {
         return Ok(());

@@ -3,12 +3,12 @@
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
 use cluster_core::command::{Command, Response};
 use cluster_core::record::RegistryDocument;
+use copies::bucket::{Connection, CurrentBucket, ObjectError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use node_core::adapters::bucket::{Connection, CurrentBucket, ObjectError};
-use node_core::registry::{Registry, RegistryError};
 use proto::admin::bucket::{BucketMode, StoredBucket};
 use proto::encrypted_backup::RecoveryKey;
 use proto::settings::DocumentId;
+use store::{RegistryError, Store};
 
 use super::status::JOBS;
 use crate::backup::bucket::decrypt_recovery_key;
@@ -22,24 +22,24 @@ pub(super) const MAX_CONCURRENT_REQUESTS: usize = 16;
 const MAX_ATTEMPTS: usize = 5;
 
 pub(super) struct BucketJob<'a> {
-    pub(super) registry: &'a Registry,
+    pub(super) store: &'a Store,
     pub(super) bucket: Connection,
     pub(super) key: RecoveryKey,
 }
 
 impl<'a> BucketJob<'a> {
     /// `None`: the cluster only reads the bucket, or removes it.
-    pub(super) async fn start(registry: &'a Registry) -> Result<Option<Self>, JobError> {
-        let current = CurrentBucket::read(&registry.metadata.read().await?)?;
+    pub(super) async fn start(store: &'a Store) -> Result<Option<Self>, JobError> {
+        let current = CurrentBucket::read(&store.metadata().read().await?)?;
         if current.is_none_or(|current| current.mode() != BucketMode::Active) {
             return Ok(None);
         }
-        let bucket = registry.copies.bucket().clone().connect().await?;
+        let bucket = store.copies().bucket().clone().connect().await?;
         bucket.check_owner().await?;
-        let key = decrypt_recovery_key(registry, Some(&bucket.current.stored.encrypted_recovery_key)).await;
+        let key = decrypt_recovery_key(store, Some(&bucket.current.stored.encrypted_recovery_key)).await;
         let advice =
             "the recovery key cannot be decrypted: run `shoal bucket update --recovery-key-file FILE`";
-        Ok(Some(Self { registry, bucket, key: key.ok_or_else(|| ObjectError::Unavailable(advice.into()))? }))
+        Ok(Some(Self { store, bucket, key: key.ok_or_else(|| ObjectError::Unavailable(advice.into()))? }))
     }
 
     pub(super) async fn delete(&self, objects: &[String]) -> Result<(), JobError> {
@@ -54,7 +54,7 @@ impl<'a> BucketJob<'a> {
     /// Changes the document, unless the bucket was set anew since the start.
     pub(super) async fn store(&self, change: impl Fn(&mut StoredBucket)) -> Result<(), JobError> {
         for _ in 0..MAX_ATTEMPTS {
-            let current = CurrentBucket::read(&self.registry.metadata.read().await?)?;
+            let current = CurrentBucket::read(&self.store.metadata().read().await?)?;
             let Some(mut current) = current.filter(|current| current.record == self.bucket.current.record)
             else {
                 return Ok(());
@@ -69,7 +69,7 @@ impl<'a> BucketJob<'a> {
                 jobs: JOBS.to_vec(),
             });
             if let Response::DocumentStored { .. } =
-                self.registry.metadata.propose(Command::Repository(Box::new(put))).await?
+                self.store.metadata().propose(Command::Repository(Box::new(put))).await?
             {
                 return Ok(());
             }

@@ -1,5 +1,5 @@
 //! The bucket that is the home of blobs: its settings, the uploads of each node, and the jobs that save the metadata
-//! there and delete what nothing needs. Reads are in `node_core::adapters::bucket`.
+//! there and delete what nothing needs. Reads are in `copies::bucket`.
 
 pub(crate) mod backup;
 pub mod changes;

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster::Metadata;
 use cluster_core::access::Action;
 use cluster_core::plan::problems::bucket_failures;
 use cluster_core::record::Job;
 use cluster_core::state;
+use copies::bucket::CurrentBucket;
 use macros::boxed;
-use node_core::adapters::bucket::CurrentBucket;
-use node_core::auth::actor::Actor;
-use node_core::registry::RegistryResult;
 use proto::admin::bucket::{BucketStatus, BucketSummary, StoredBucket};
+use store::RegistryResult;
 
 use crate::{Control, Error, Result};
 

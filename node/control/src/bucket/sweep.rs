@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use blobs::{BlobCopy, LEAF_SIZE};
 use cluster_core::plan::bucket::{UnusedSince, plan_sweep};
 use cluster_core::state;
-use node_core::registry::{Registry, RegistryError};
 use outgoing::BucketError;
 use proto::admin::bucket::BucketSweep;
 use proto::blob::leaf_count;
@@ -19,6 +18,7 @@ use proto::bucket::layout::{
 };
 use proto::digest::{Algorithm, Digest};
 use serde::{Deserialize, Serialize};
+use store::{RegistryError, Store};
 
 use super::check::{Reading, find_faults};
 use super::job::{BucketJob, NOT_ACTIVE};
@@ -44,10 +44,10 @@ struct Listed {
     has_pieces: bool,
 }
 
-pub(crate) async fn run(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
-    let Some(job) = BucketJob::start(registry).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
+pub(crate) async fn run(store: &Store, progress: &JobProgress) -> Result<JobResult, JobError> {
+    let Some(job) = BucketJob::start(store).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
     let mut objects = list_blobs(&job).await?;
-    let reader = registry.metadata.read().await?;
+    let reader = store.metadata().read().await?;
     let mut result = BucketSweep { time_ms: state::log_time(&reader)?, ..BucketSweep::default() };
     // An object that is not listed may just be newer than the list.
     let mut readings: Vec<Reading> = tokio::task::block_in_place(|| {

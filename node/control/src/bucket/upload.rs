@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use blobs::{BlobCopy, BlobError, PieceHasher, Reader};
 use cluster_core::command::{BucketCommand, Command, Response};
+use copies::bucket::{Connection, ObjectError};
 use futures::StreamExt as _;
-use node_core::adapters::bucket::{Connection, ObjectError};
-use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::error_chain;
 use parking_lot::Mutex;
 use proto::blob::leaf_count;
 use proto::bucket::layout::{blob_object, pieces_object};
+use runtime::telemetry::log::error_chain;
+use store::{RegistryError, Store};
 use tokio::time::{Instant, sleep_until};
 
 use crate::job_run::error::JobError;
 
 pub(super) struct Upload {
-    pub(super) registry: Registry,
+    pub(super) store: Store,
     pub(super) bucket: Connection,
     pub(super) copy: BlobCopy,
     /// Bytes per second, and the time at which that allows further bytes.
@@ -52,7 +52,7 @@ impl Upload {
     }
 
     async fn store_and_confirm(&self, is_here: bool) -> Result<bool, JobError> {
-        let Registry { metadata, blobs, .. } = &self.registry;
+        let (metadata, blobs) = (self.store.metadata(), self.store.blobs());
         let started_ms = metadata.applied_log_time()?;
         if self.bucket.home.has(&self.copy) {
             return Ok(true);

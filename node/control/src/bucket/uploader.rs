@@ -11,14 +11,14 @@ use cluster_core::plan::bucket::{Hindrance, uploader};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::UploadQueue;
 use cluster_core::state;
+use copies::bucket::CurrentBucket;
 use macros::boxed;
-use node_core::adapters::bucket::CurrentBucket;
-use node_core::registry::Registry;
-use node_core::telemetry::log::error_chain;
 use outgoing::Bucket;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use runtime::telemetry::log::error_chain;
+use store::Store;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -44,7 +44,7 @@ pub type HinderedNodes = Arc<dyn Fn() -> BTreeMap<NodeId, Hindrance> + Send + Sy
 type Work = (Digest, bool);
 
 pub struct Uploader {
-    registry: Registry,
+    store: Store,
     queue: UploadQueue,
     hindered: HinderedNodes,
     tasks: JoinSet<(Work, bool)>,
@@ -59,16 +59,16 @@ pub struct Uploader {
 }
 
 impl Uploader {
-    pub fn new(registry: Registry, queue: UploadQueue, hindered: HinderedNodes) -> Self {
+    pub fn new(store: Store, queue: UploadQueue, hindered: HinderedNodes) -> Self {
         let (tasks, running, retries) = Default::default();
         let paid_until = Arc::new(Mutex::new(Instant::now()));
-        Self { registry, queue, hindered, tasks, running, retries, version: 0, client: None, paid_until }
+        Self { store, queue, hindered, tasks, running, retries, version: 0, client: None, paid_until }
     }
 
     /// Runs until `stop`.
     #[boxed]
     pub async fn run(self, stop: CancellationToken) {
-        let (mut changes, mut uploader) = (self.registry.metadata.changes(), self);
+        let (mut changes, mut uploader) = (self.store.metadata().changes(), self);
         let passes = async {
             loop {
                 let pause = uploader.pass().await.unwrap_or_else(|error| {
@@ -76,7 +76,7 @@ impl Uploader {
                     LONG_PAUSE
                 });
                 sleep(pause).await;
-                if uploader.registry.copies.bucket().exists() {
+                if uploader.store.copies().bucket().exists() {
                     _ = timeout(LONG_PAUSE, changes.next()).await;
                 } else {
                     changes.next().await;
@@ -88,13 +88,13 @@ impl Uploader {
 
     /// Starts the uploads of one pass over the queue, and returns the pause after it.
     async fn pass(&mut self) -> Result<Duration, JobError> {
-        let current = CurrentBucket::read(&self.registry.metadata.read_local()?)?;
+        let current = CurrentBucket::read(&self.store.metadata().read_local()?)?;
         let may_write = current.as_ref().is_some_and(|current| current.is_own);
         let version =
             current.filter(|current| current.record.is_active()).map_or(0, |current| current.record.version);
         if version != self.version {
             // The confirmations of running uploads would be ignored.
-            *self = Self { version, ..Self::new(self.registry.clone(), self.queue, self.hindered.clone()) };
+            *self = Self { version, ..Self::new(self.store.clone(), self.queue, self.hindered.clone()) };
         }
         if version == 0 || !self.finish_uploads(usize::MAX).await {
             return Ok(LONG_PAUSE);
@@ -103,7 +103,7 @@ impl Uploader {
         let (mut after, mut pause) = (None, MIN_PAUSE);
         loop {
             let page = state::bucket::waiting(
-                &self.registry.metadata.read_local()?,
+                &self.store.metadata().read_local()?,
                 self.queue,
                 after.as_ref(),
                 PAGE_SIZE,
@@ -132,7 +132,7 @@ impl Uploader {
         if digests.is_empty() {
             return Ok(own);
         }
-        let (reader, this) = (self.registry.metadata.read_local()?, self.registry.copies.own_receipt().node);
+        let (reader, this) = (self.store.metadata().read_local()?, self.store.copies().own_receipt().node);
         let (placement, hindered) = (PlacementNodes::read(&reader)?, (self.hindered)());
         for digest in digests.iter().filter(|digest| !self.running.contains(digest)) {
             let Some(record) = state::blob::blob(&reader, digest)? else { continue };
@@ -175,18 +175,14 @@ impl Uploader {
     }
 
     fn is_current(&self) -> bool {
-        let record = self
-            .registry
-            .metadata
-            .read_local()
-            .ok()
-            .and_then(|reader| state::bucket::bucket(&reader).ok()?);
+        let record =
+            self.store.metadata().read_local().ok().and_then(|reader| state::bucket::bucket(&reader).ok()?);
         record.is_some_and(|record| record.is_active() && record.version == self.version)
     }
 
     /// Returns false if the bucket was changed.
     async fn start(&mut self, copy: BlobCopy, is_here: bool) -> Result<bool, JobError> {
-        let mut bucket = self.registry.copies.bucket().clone().connect().await?;
+        let mut bucket = self.store.copies().bucket().clone().connect().await?;
         if !self.is_current() {
             return Ok(false);
         }
@@ -195,7 +191,7 @@ impl Uploader {
         self.client = Some(bucket.client.clone());
         let is_existing = self.queue == UploadQueue::Existing;
         let upload = Upload {
-            registry: self.registry.clone(),
+            store: self.store.clone(),
             rate: bucket
                 .current
                 .stored

@@ -6,21 +6,21 @@ use cluster_core::command::{BucketCommand, Command, Response};
 use cluster_core::record::BucketState;
 use cluster_core::state;
 use macros::boxed;
-use node_core::registry::Registry;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::Store;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two readings while the bucket works.
 const OWNER_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct BucketWatch {
-    registry: Registry,
+    store: Store,
     checked: Instant,
 }
 
 impl BucketWatch {
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, checked: Instant::now() }
+    pub fn new(store: Store) -> Self {
+        Self { store, checked: Instant::now() }
     }
 }
 
@@ -35,7 +35,7 @@ impl PeriodicTask for BucketWatch {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let Registry { metadata, copies, .. } = &self.registry;
+        let (metadata, copies) = (self.store.metadata(), self.store.copies());
         let Some(record) = state::bucket::bucket(&metadata.read_local()?)? else {
             copies.bucket().forget_failures();
             return Ok(());

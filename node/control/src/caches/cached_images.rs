@@ -6,7 +6,6 @@ use cluster_core::plan::eviction::longest_unused_first;
 use cluster_core::record::Source;
 use cluster_core::state::image::UpstreamImage;
 use cluster_core::state::{self, document};
-use node_core::registry::{Registry, RegistryResult as Result};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::image_manifests::is_own_tag;
@@ -14,6 +13,7 @@ use proto::name::Tag;
 use proto::role::Role;
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
+use store::{RegistryResult as Result, Store};
 
 use super::rules::{CacheRule, Following};
 use crate::documents::Document as _;
@@ -49,26 +49,22 @@ pub(super) fn caches(reader: &StateReader, is_wanted: fn(Following) -> bool) -> 
 
 impl CacheId {
     /// `None`: this cache does not fetch the repository. One with a longer prefix may.
-    pub(super) fn upstream_of(
-        &self,
-        registry: &Registry,
-        repository: &RepositoryId,
-    ) -> Result<Option<Upstream>> {
+    pub(super) fn upstream_of(&self, store: &Store, repository: &RepositoryId) -> Result<Option<Upstream>> {
         for id in Upstream::ids_for(&repository.name).filter(|_| repository.registry == self.registry) {
-            if registry.document(&self.registry, CacheRule::KIND, &id)?.is_some() {
-                return if id == self.prefix { registry.upstream_of(repository) } else { Ok(None) };
+            if store.document(&self.registry, CacheRule::KIND, &id)?.is_some() {
+                return if id == self.prefix { upstream::upstream_of(store, repository) } else { Ok(None) };
             }
         }
         Ok(None)
     }
 
     /// Returns the images of this cache, the most recently used first. Blocks.
-    pub(super) fn images(&self, registry: &Registry) -> Result<Vec<CachedImage>> {
-        let (reader, mut images) = (registry.metadata.read_local()?, Vec::new());
+    pub(super) fn images(&self, store: &Store) -> Result<Vec<CachedImage>> {
+        let (reader, mut images) = (store.metadata().read_local()?, Vec::new());
         for UpstreamImage { repository, digest, last_use_ms } in
             longest_unused_first(&reader)?.into_iter().rev()
         {
-            let Some(upstream) = self.upstream_of(registry, &repository)? else { continue };
+            let Some(upstream) = self.upstream_of(store, &repository)? else { continue };
             if state::image::role(&reader, &repository, &digest)? != Some(Role::Image) {
                 continue;
             }

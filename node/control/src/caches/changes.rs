@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::credential::{self, StoredCredential};
 use outgoing::{Login, RegistryClient};
 use proto::admin::caches::{CacheInfo, ShownCache};
 use proto::admin::setting::{Changed, Difference, SettingUpdate};
@@ -12,11 +11,15 @@ use proto::cool_down::{NewImages, WhenDeleted};
 use proto::ecr::OperationName as Ecr;
 use proto::upstream::cache_prefix;
 use serde::Deserialize;
+use store::credential;
+use store::credential::StoredCredential;
+use upstream::rule::check_cache_credential;
 
 use super::cached_images::CacheId;
 use super::rules::{CacheRule, Following};
-use super::{NOT_FOUND, cache_credential_id, cache_info, rule_error, seal_login};
-use super::{cool_down, deletions, watches};
+use super::{
+    NOT_FOUND, cache_credential_id, cache_info, cool_down, deletions, rule_error, seal_login, watches,
+};
 use crate::documents::{Mode, SettingQuery, retry, take_input};
 use crate::{Control, Error, Result};
 
@@ -47,7 +50,7 @@ pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Resu
         documents.stored_prefix::<CacheRule>(&cache_prefix(&query.name).map_err(Error::invalid)?).await?;
     let setting = documents.edit::<CacheRule>(&id).await?.existing(NOT_FOUND)?.show();
     let cache = CacheId { registry, prefix: id };
-    Ok(tokio::task::block_in_place(|| watches::show(&control.registry, actor, &cache, setting))?)
+    Ok(tokio::task::block_in_place(|| watches::show(&control.store, actor, &cache, setting))?)
 }
 
 /// The changes may also have `user` and `password`, a new login for the upstream registry.
@@ -91,7 +94,7 @@ pub async fn update(
             let name = new.credential.map(|name| name.parse()).transpose().map_err(Error::invalid)?;
             let arn = name.map(|name| credential::arn(&registry, &name));
             if let Some(arn) = arn.as_ref().filter(|_| login.is_none()) {
-                let checked = control.registry.check_cache_credential(&registry, &rule.url(), arn).await;
+                let checked = check_cache_credential(&control.store, &registry, &rule.url(), arn).await;
                 checked.map_err(|error| rule_error(&prefix, error))?;
             }
             rule.set("credentialArn", arn);
@@ -125,19 +128,20 @@ async fn start_following(
     (update, following): (&SettingUpdate, Following),
     difference: &mut Difference,
 ) -> Result<()> {
-    let (registry, names) = (&control.registry, |member: &str| update.changes.contains_key(member));
+    let (upstreams, names) = (&control.upstreams, |member: &str| update.changes.contains_key(member));
     if following.cool_down_seconds.is_some() && (names("cool_down_seconds") || names("new_images")) {
         difference.notes.push(following.new_images.unwrap_or_default().advice().to_owned());
         if mode == Mode::Store {
             control.metadata.wait_until_current().await?;
-            _ = tokio::time::timeout(HOLD_TIMEOUT, cool_down::hold_cached_images(registry, cache)).await;
+            _ = tokio::time::timeout(HOLD_TIMEOUT, cool_down::hold_cached_images(upstreams.store(), cache))
+                .await;
         }
     }
     if following.deletes() && names("when_deleted") {
         if mode == Mode::DryRun {
-            difference.notes.extend(deletions::preview(registry, cache).await?);
+            difference.notes.extend(deletions::preview(upstreams, cache).await?);
             difference.needs_confirmation = true;
-        } else if deletions::resume(registry, cache).await? {
+        } else if deletions::resume(upstreams.store(), cache).await? {
             difference.notes.push("the cache had stopped deleting, and now continues".to_owned());
         }
     }
@@ -146,7 +150,7 @@ async fn start_following(
 
 /// The old password cannot be read again, so a wrong one must not replace it. A registry that is down refuses none.
 async fn refuse_wrong_login(control: &Control, url: &str, login: Login) -> Result<()> {
-    let client = control.registry.outbound.client().map_err(Error::conflict)?.clone();
+    let client = control.store.outbound().client().map_err(Error::conflict)?.clone();
     let upstream = RegistryClient::new(client, url.parse().map_err(Error::invalid)?, Some(login));
     match tokio::time::timeout(LOGIN_TIMEOUT, upstream.ping()).await {
         Ok(Err(error)) if error.is_wrong_login() => {

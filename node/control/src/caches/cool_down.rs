@@ -12,16 +12,18 @@ use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use macros::boxed;
-use node_core::registry::upstream::advice;
-use node_core::registry::upstream::watch::visit_watches;
-use node_core::registry::{BATCH_SIZE, Registry, RegistryResult as Result, propose_all};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::cool_down::TagWatch;
 use proto::identity::RegistryId;
 use proto::name::{Reference, Tag};
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::cache_rule::is_excluded_from_cache;
+use store::{BATCH_SIZE, RegistryResult as Result, Store, propose_all};
 use tokio::task::block_in_place;
+use upstream::read::check_held_tag;
+use upstream::watch::{update_watch, visit_watches};
+use upstream::{Upstreams, advice, ignores_upstream, upstream_of};
 
 use super::cached_images::{CacheId, CachedImage, caches};
 use super::watches::{cached_image, waiting_tag};
@@ -38,7 +40,7 @@ const UNUSED_MS: u64 = 30 * 24 * CHECK_INTERVAL_MS;
 const MAX_CONCURRENT_CHECKS: usize = 4;
 
 pub struct CoolDownChecks {
-    registry: Registry,
+    upstreams: Upstreams,
     /// The caches with a cool-down, as they were at the last pass.
     caches: Vec<(CacheId, u64)>,
     pass_ms: u64,
@@ -74,13 +76,14 @@ impl PeriodicTask for CoolDownChecks {
 
     fn on_follower(&mut self) {
         self.pass_ms = 0;
-        self.registry.upstreams.watch_metrics().waiting.store(0, Relaxed);
-        self.registry.upstreams.watch_metrics().stuck.lock().clear();
+        self.upstreams.watch_metrics().waiting.store(0, Relaxed);
+        self.upstreams.watch_metrics().stuck.lock().clear();
     }
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let (metadata, now_ms) = (self.registry.metadata.clone(), self.registry.clock.now_ms());
+        let (metadata, now_ms) =
+            (self.upstreams.store().metadata().clone(), self.upstreams.store().clock().now_ms());
         let caches = caches(&metadata.read_local()?, |following| following.cool_down_seconds.is_some())?;
         if caches == self.caches
             && now_ms.abs_diff(self.pass_ms) < PASS_INTERVAL_MS
@@ -89,7 +92,7 @@ impl PeriodicTask for CoolDownChecks {
             return Ok(());
         }
         for (cache, _) in Vec::from_iter(caches.iter().filter(|cache| !self.caches.contains(cache))) {
-            hold_cached_images(&self.registry, cache).await?;
+            hold_cached_images(self.upstreams.store(), cache).await?;
         }
         self.attempts.retain(|_, at_ms| now_ms.abs_diff(*at_ms) < CHECK_INTERVAL_MS);
         let (registries, mut waiting) = (state::document::registries(&metadata.read_local()?)?, 0);
@@ -105,27 +108,28 @@ impl PeriodicTask for CoolDownChecks {
             stuck.extend(pass.stuck);
             self.check(pass.due, now_ms).await;
         }
-        self.registry.upstreams.watch_metrics().waiting.store(waiting, Relaxed);
+        self.upstreams.watch_metrics().waiting.store(waiting, Relaxed);
         stuck.truncate(MAX_STUCK_TAGS);
         let names = stuck
             .iter()
             .map(|(repository, tag)| (repository.registry.to_string(), image_name(repository, tag)));
-        *self.registry.upstreams.watch_metrics().stuck.lock() = names.collect();
+        *self.upstreams.watch_metrics().stuck.lock() = names.collect();
         (self.caches, self.pass_ms, self.stuck) = (caches, now_ms, stuck);
         Ok(())
     }
 }
 
 impl CoolDownChecks {
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, caches: Vec::new(), pass_ms: 0, attempts: HashMap::new(), stuck: Vec::new() }
+    pub fn new(upstreams: Upstreams) -> Self {
+        Self { upstreams, caches: Vec::new(), pass_ms: 0, attempts: HashMap::new(), stuck: Vec::new() }
     }
 
     /// Whether a reported tag has taken an image, so that its problem should end now.
     fn has_stuck_tag_moved(&self) -> Result<bool> {
         for (repository, tag) in &self.stuck {
-            let cool_down = self.registry.upstream_of(repository)?.and_then(|upstream| upstream.cool_down);
-            let watch = self.registry.watch(repository, tag)?;
+            let cool_down =
+                upstream_of(self.upstreams.store(), repository)?.and_then(|upstream| upstream.cool_down);
+            let watch = upstream::watch::watch(self.upstreams.store(), repository, tag)?;
             if !cool_down.is_some_and(|cool_down| {
                 watch.hold_of(cool_down).is_some_and(|hold| is_stuck(hold, cool_down))
             }) {
@@ -137,16 +141,18 @@ impl CoolDownChecks {
 
     /// Blocks.
     fn plan(&self, id: &RegistryId, now_ms: u64) -> Result<Pass> {
-        let (registry, reader) = (&self.registry, self.registry.metadata.read_local()?);
+        let (upstreams, reader) = (&self.upstreams, self.upstreams.store().metadata().read_local()?);
         let (mut pass, mut by_idle_time) = (Pass::default(), BinaryHeap::new());
         visit_watches(&reader, id, &mut |document, repository, watch| {
-            let (upstream, cached) =
-                (registry.upstream_of(&repository)?, cached_image(&reader, &repository, &watch.reference)?);
+            let (upstream, cached) = (
+                upstream_of(upstreams.store(), &repository)?,
+                cached_image(&reader, &repository, &watch.reference)?,
+            );
             let cool_down = upstream.as_ref().and_then(|upstream| upstream.cool_down);
             let hold = cool_down.and_then(|cool_down| watch.hold_of(cool_down));
             let is_needed = match upstream {
                 Some(_) => hold.is_some() || cached.and(watch.missing_since_ms).is_some(),
-                None => registry.is_excluded_from_cache(&repository)?,
+                None => is_excluded_from_cache(upstreams.store(), &repository)?,
             };
             if !is_needed {
                 pass.obsolete.push(document);
@@ -157,10 +163,11 @@ impl CoolDownChecks {
             let (Some(upstream), Some(cool_down), Some(hold)) = (upstream, cool_down, hold) else {
                 return Ok(());
             };
-            pass.waiting += u64::from(waiting_tag(registry, &repository, &upstream, &watch)?.is_some());
+            pass.waiting +=
+                u64::from(waiting_tag(upstreams.store(), &repository, &upstream, &watch)?.is_some());
             let Reference::Tag(tag) = &watch.reference else { return Ok(()) };
             if idle_ms >= UNUSED_MS + 2 * cool_down.length_ms
-                || registry.ignores_upstream(&repository, &upstream, tag)?
+                || ignores_upstream(upstreams.store(), &repository, &upstream, tag)?
             {
                 return Ok(());
             }
@@ -184,9 +191,9 @@ impl CoolDownChecks {
     }
 
     async fn check(&mut self, due: Vec<DueTag>, now_ms: u64) {
-        let registry = &self.registry;
+        let upstreams = &self.upstreams;
         let check = |DueTag { name: (repository, tag), upstream, is_repeat }| async move {
-            let checked = registry.upstreams.check_held_tag(registry, &repository, &upstream, &tag).await;
+            let checked = check_held_tag(upstreams, &repository, &upstream, &tag).await;
             // The circuit breaker limits the requests of an outage, and logs it.
             let failure = checked.err().filter(|error| !error.is_outage() && !error.is_storage_failure());
             if let Some(error) = &failure {
@@ -203,23 +210,22 @@ impl CoolDownChecks {
 
 /// Notes the image of each cached tag, and each image without a tag. After an eviction they are then fetched again,
 /// instead of counting as new. Cancel safe.
-pub(super) async fn hold_cached_images(registry: &Registry, cache: &CacheId) -> Result<()> {
-    let mut images = block_in_place(|| cache.images(registry))?;
+pub(super) async fn hold_cached_images(store: &Store, cache: &CacheId) -> Result<()> {
+    let mut images = block_in_place(|| cache.images(store))?;
     images.truncate(MAX_WATCHES);
     let note = |CachedImage { repository, digest, tags, last_use_ms }| async move {
-        let Some(cool_down) = registry.upstream_of(&repository)?.and_then(|upstream| upstream.cool_down)
-        else {
+        let Some(cool_down) = upstream_of(store, &repository)?.and_then(|upstream| upstream.cool_down) else {
             return Ok(());
         };
         let change = |watch: &mut TagWatch| {
             if watch.hold_of(cool_down).is_none() {
                 (watch.hold, watch.used_ms) =
-                    (Some(held_at(digest, cool_down, registry.clock.now_ms())), last_use_ms);
+                    (Some(held_at(digest, cool_down, store.clock().now_ms())), last_use_ms);
             }
         };
         let untagged = tags.is_empty().then_some(Reference::Digest(digest));
         for reference in tags.into_iter().map(Reference::Tag).chain(untagged) {
-            registry.update_watch(&repository, &reference, &change).await?;
+            update_watch(store, &repository, &reference, &change).await?;
             tokio::task::consume_budget().await;
         }
         Ok(())

@@ -1,15 +1,15 @@
 //! The names under which clients know this cluster. It needs them for its work as a mirror.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use macros::boxed;
 use proto::admin::caches::HostNameList;
 use proto::admin::setting::Changed;
 use serde_json::json;
+use store::host_names::HostNames;
 
 use crate::documents::{JSON_FIELDS, compare};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::host_names::HostNames;
 
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<HostNameList> {

@@ -14,10 +14,17 @@ mod watches;
 
 use crate::DocumentRefusal;
 use crate::documents::{Documents, Stored};
+use auth::actor::Actor;
 use macros::boxed;
 use outgoing::Login;
 pub use refresh::refresh;
 use rules::{CacheRule, Following, delete_unused_credential};
+use runtime::telemetry::log::error_chain;
+use store::cache_rule::is_excluded_from_cache;
+use store::credential;
+use store::credential::StoredCredential;
+use upstream::rule::create_cache_rule;
+use upstream::{CacheRuleError, advice};
 
 use cluster_core::key::RepositoryId;
 use proto::admin::caches::{CacheInfo, CacheTarget, CacheTest, Caches, NewCache};
@@ -32,13 +39,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::credentials;
 use crate::names::parse_image_name;
-use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::credential::{self, StoredCredential};
-use node_core::registry::upstream::{CacheRuleError, advice};
-use node_core::telemetry::log::error_chain;
+use crate::{Control, Error, Result, credentials};
 use proto::ecr::OperationName as Ecr;
 
 const NOT_FOUND: Error = Error::NotFound("there is no such cache: `shoal cache list` shows all");
@@ -90,7 +92,7 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
         (None, None) => {}
         _ => return Err(Error::invalid("a login needs both a user and a password")),
     }
-    if let Err(error) = control.registry.create_cache_rule(&registry, &prefix, &mut rule.0).await {
+    if let Err(error) = create_cache_rule(&control.store, &registry, &prefix, &mut rule.0).await {
         // After an error of the cluster, the rule may still be stored and need its credential.
         if let Some((id, previous)) = new_credential
             && !matches!(error, CacheRuleError::Registry(_))
@@ -104,7 +106,8 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     }
     documents.log_created(&prefix, &rule);
     let cache = documents.find(&prefix).await?.as_ref().map(cache_info).ok_or(NOT_FOUND)?;
-    let count = control.registry.tags_of_other_caches(&registry, &prefix, request.adopt).await?;
+    let count =
+        upstream::assignment::tags_of_other_caches(&control.store, &registry, &prefix, request.adopt).await?;
     if count > 0 {
         tracing::info!(%registry, %prefix, count, adopted = request.adopt, "a new cache covers tags of another cache");
     }
@@ -165,9 +168,8 @@ pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Res
             (upstream.url, upstream.credential, Some((upstream.repository, reference)))
         }
     };
-    let upstream = (url.as_str(), credential.as_deref());
     let image = image.as_ref().map(|(name, reference)| (name, reference));
-    let result = control.registry.upstreams.test(&control.registry, &registry, upstream, image).await;
+    let result = control.upstreams.test(&registry, url.as_str(), credential.as_deref(), image).await;
     let host = url.split_once("://").map_or(url.as_str(), |(_, host)| host).to_owned();
     Ok(match result {
         Ok(digest) => {
@@ -181,12 +183,12 @@ pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Res
 }
 
 fn upstream_of(control: &Control, repository: &RepositoryId) -> Result<Upstream> {
-    if control.registry.is_excluded_from_cache(repository)? {
+    if is_excluded_from_cache(&control.store, repository)? {
         return Err(Error::conflict(
             "the cache excludes this repository: `shoal cache list` shows its patterns",
         ));
     }
-    control.registry.upstream_of(repository)?.ok_or(NOT_FOUND)
+    upstream::upstream_of(&control.store, repository)?.ok_or(NOT_FOUND)
 }
 
 /// Returns a cache with its prefix as it is stored: ECR's API keeps a slash at the end.

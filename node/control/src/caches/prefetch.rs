@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use macros::boxed;
-use node_core::registry::Registry;
-use node_core::registry::prefetch::rules;
-use node_core::registry::upstream::{UpstreamSelection, advice};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::prefetch::rules;
+use upstream::prefetch::complete_cached_images;
+use upstream::{UpstreamSelection, Upstreams, advice, fetching_node};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two passes over a rule. A pass asks upstream only for tags whose time to live has ended.
 const PASS_INTERVAL: Duration = Duration::from_secs(30);
 
 pub struct UpstreamPrefetch {
-    registry: Registry,
+    upstreams: Upstreams,
     /// By the rule's images and the log index of its last change.
     passes: BTreeMap<(String, u64), LastPass>,
 }
@@ -25,8 +25,8 @@ struct LastPass {
 }
 
 impl UpstreamPrefetch {
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, passes: BTreeMap::new() }
+    pub fn new(upstreams: Upstreams) -> Self {
+        Self { upstreams, passes: BTreeMap::new() }
     }
 }
 
@@ -40,12 +40,14 @@ impl PeriodicTask for UpstreamPrefetch {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let rules = rules(&self.registry.metadata.read_local()?)?;
-        let (mut earlier, now_ms) = (std::mem::take(&mut self.passes), self.registry.clock.now_ms());
+        let rules = rules(&self.upstreams.store().metadata().read_local()?)?;
+        let (mut earlier, now_ms) =
+            (std::mem::take(&mut self.passes), self.upstreams.store().clock().now_ms());
         for rule in rules.iter().filter(|rule| rule.prefetch.is_active(now_ms)) {
-            let selection = UpstreamSelection::of(&self.registry, &rule.images)?;
-            let fetcher =
-                selection.as_ref().map(|selection| self.registry.fetching_node(&selection.repository));
+            let selection = UpstreamSelection::of(&self.upstreams, &rule.images)?;
+            let fetcher = selection
+                .as_ref()
+                .map(|selection| fetching_node(self.upstreams.store(), &selection.repository));
             let is_of_other_node = fetcher.transpose()?.flatten().is_some();
             let key = (rule.images.to_string(), rule.changed_index);
             let pass = match earlier.remove(&key) {
@@ -56,7 +58,7 @@ impl PeriodicTask for UpstreamPrefetch {
                         Some(selection) => selection.fetch().await,
                         None => Ok(()),
                     };
-                    let fetched = fetched.and(self.registry.complete_cached_images(&rule.images).await);
+                    let fetched = fetched.and(complete_cached_images(&self.upstreams, &rule.images).await);
                     if let Err(error) = &fetched
                         && !last.is_some_and(|last| last.has_failed)
                     {

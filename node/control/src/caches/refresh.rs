@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::actor::{Actor, PolicyAction};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::{Actor, PolicyAction};
-use node_core::registry::upstream::{UpstreamError, advice};
 use proto::admin::caches::{CacheRefresh, RefreshRequest};
 use proto::admin::setting::{Difference, FieldChange};
 use proto::ecr::OperationName as Ecr;
 use proto::name::Reference;
 use proto::recall::Reason;
 use proto::upstream::Upstream;
+use store::recall::recall_of_image;
+use upstream::referrers::refresh_attachments;
+use upstream::rest::{complete_tag, fetch_rest};
+use upstream::watch::watch;
+use upstream::{UpstreamError, advice, ignores_upstream};
 
 use super::watches::waiting_tag;
 use super::{image, upstream_of};
@@ -35,7 +39,7 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
     if skip_cool_down.is_none() && matches!(reference, Reference::Digest(_)) {
         return Err(Error::invalid("the image of a digest never changes: name a tag"));
     }
-    let (registry, upstreams) = (&control.registry, &control.registry.upstreams);
+    let (store, upstreams) = (&control.store, &control.upstreams);
     let (upstream, image) = (upstream_of(control, &repository)?, image_name(&repository, &reference));
     let failed = |error: Arc<UpstreamError>| Error::Conflict(advice(&error, upstream.credential.is_some()));
     if let Some(reason) = &skip_cool_down {
@@ -43,7 +47,7 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
     }
     upstreams.forget_missing(&repository, &upstream, &reference);
     let Reference::Tag(tag) = &reference else {
-        upstreams.refresh(registry, &repository, &upstream, &reference).await.map_err(failed)?;
+        upstream::read::refresh(upstreams, &repository, &upstream, &reference).await.map_err(failed)?;
         let digest = reference.to_string();
         return Ok(CacheRefresh { image, digest, previous_digest: None, is_pending: false, waiting: None });
     };
@@ -53,40 +57,40 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
             state::pending_tag::pending_tag(&reader, &repository, tag)?.map(|pending| pending.digest);
         pending.or(state::tag::tag(&reader, &repository, tag)?.map(|record| record.digest))
     };
-    let resolved = upstreams.refresh(registry, &repository, &upstream, &reference).await.map_err(failed)?;
+    let resolved =
+        upstream::read::refresh(upstreams, &repository, &upstream, &reference).await.map_err(failed)?;
     if let Some(image) = resolved.pending {
         // The fetch goes on after this time.
-        let completion = upstreams.complete_tag(registry, &repository, &upstream, tag, image);
+        let completion = complete_tag(upstreams, &repository, &upstream, tag, image);
         tokio::time::timeout(COMPLETION_TIMEOUT, completion).await.unwrap_or(Ok(())).map_err(failed)?;
     }
     let stored =
         state::tag::tag(&control.metadata.read().await?, &repository, tag)?.map(|record| record.digest);
     let (digest, is_pending) =
         (resolved.pending.or(stored), resolved.pending.is_some_and(|image| stored != Some(image)));
-    let server = (upstream.url.as_str(), upstream.credential.as_deref());
-    let newest = upstreams
-        .test(registry, &repository.registry, server, Some((&upstream.repository, &reference)))
-        .await;
+    let (url, credential) = (&upstream.url, upstream.credential.as_deref());
+    let there = Some((&upstream.repository, &reference));
+    let newest = upstreams.test(&repository.registry, url, credential, there).await;
     let newest = newest.map_err(Arc::new).map_err(failed)?;
-    let recalled = newest.map(|newest| registry.recall_of_image(&repository, &newest)).transpose()?.flatten();
+    let recalled = newest.map(|newest| recall_of_image(store, &repository, &newest)).transpose()?.flatten();
     if let Some(recalled) = recalled {
         return Err(Error::Conflict(format!("upstream's image is {recalled}")));
     }
-    let waiting = waiting_tag(registry, &repository, &upstream, &registry.watch(&repository, &reference)?)?;
+    let waiting = waiting_tag(store, &repository, &upstream, &watch(store, &repository, &reference)?)?;
     let Some(digest) =
         digest.filter(|digest| waiting.is_some() || newest.is_none_or(|newest| newest == *digest))
     else {
         return Err(Error::conflict(UNCHANGED));
     };
-    if let Some(recalled) = registry.recall_of_image(&repository, &digest)? {
+    if let Some(recalled) = recall_of_image(store, &repository, &digest)? {
         return Err(Error::Conflict(format!(
             "the tag is held at an image that is {recalled}: use --skip-cool-down"
         )));
     }
     if resolved.pending.is_none() {
-        upstreams.fetch_rest(registry, &repository, &upstream, &reference, &resolved);
+        fetch_rest(upstreams, &repository, &upstream, &reference, &resolved);
     }
-    upstreams.refresh_attachments(registry, &repository, &upstream, digest).await.map_err(failed)?;
+    refresh_attachments(upstreams, &repository, &upstream, digest).await.map_err(failed)?;
     Ok(CacheRefresh {
         image,
         digest: digest.to_string(),
@@ -108,11 +112,12 @@ async fn skip(
         .cool_down
         .ok_or_else(|| Error::conflict("the cache has no cool-down: leave out --skip-cool-down"))?;
     if let Reference::Tag(tag) = reference
-        && control.registry.ignores_upstream(repository, upstream, tag)?
+        && ignores_upstream(&control.store, repository, upstream, tag)?
     {
         return Err(Error::conflict(UNCHANGED));
     }
-    let skipped = control.registry.skip_cool_down(repository, upstream, reference, cool_down).await;
+    let skipped =
+        upstream::watch::skip_cool_down(&control.upstreams, repository, upstream, reference, cool_down).await;
     let digest = skipped.map_err(|error| Error::Conflict(advice(&error, upstream.credential.is_some())))?;
     tracing::info!(%repository, %reference, %digest, %reason, by = actor.author().name, "cool-down skipped");
     let changes = [("skip-cool-down", digest.to_string()), ("reason", reason.to_string())]

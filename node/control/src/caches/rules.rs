@@ -1,11 +1,8 @@
 //! Pull-through cache rules in ECR's format.
 
+use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::credential::{self, StoredCredential};
-use node_core::registry::upstream::{CacheRuleError, RuleTimes};
-use node_core::telemetry::log::error_chain;
 use proto::cool_down::{
     COOL_DOWN_MEMBER, COOL_DOWN_SECONDS, COOL_DOWN_START_MEMBER, NEW_IMAGES_MEMBER, NewImages,
     WHEN_DELETED_MEMBER, WhenDeleted,
@@ -14,8 +11,14 @@ use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use proto::upstream::{ALLOW_MEMBER, DENY_MEMBER, MAX_TAG_TTL, TAG_TTL_MEMBER, check_patterns, upstream_url};
+use runtime::telemetry::log::error_chain;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use store::credential;
+use store::credential::StoredCredential;
+use upstream::assignment::settle_cached_content;
+use upstream::rule::{check_cache_credential, create_cache_rule};
+use upstream::{CacheRuleError, RuleTimes};
 
 use crate::access::resource_policies::require_role;
 use crate::documents::{
@@ -110,7 +113,7 @@ impl CacheRule {
             ));
         }
         if seconds.is_some() != old.cool_down_seconds.is_some() {
-            self.set(COOL_DOWN_START_MEMBER, seconds.map(|_| control.registry.clock.now_ms()));
+            self.set(COOL_DOWN_START_MEMBER, seconds.map(|_| control.store.clock().now_ms()));
         }
         self.set(COOL_DOWN_MEMBER, seconds);
         self.set(NEW_IMAGES_MEMBER, seconds.map(|_| new.new_images.unwrap_or_default().to_string()));
@@ -176,7 +179,7 @@ pub async fn create(
 ) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
     authorize_change(actor, Ecr::CreatePullThroughCacheRule, registry, &members)?;
     let id = control.documents(actor, registry).stored_prefix::<CacheRule>(prefix).await?;
-    let created = control.registry.create_cache_rule(registry, &id, &mut members).await;
+    let created = create_cache_rule(&control.store, registry, &id, &mut members).await;
     Ok(created.map(|RuleTimes { created_ms, changed_ms }| {
         let value = CacheRule(members);
         let difference = control.documents(actor, registry).log_created(&id, &value);
@@ -197,7 +200,7 @@ pub async fn update(
     let (documents, changes) = (control.documents(actor, registry), CacheRule(changes));
     let Stored { id, value: stored, .. } = find(&documents, prefix).await?;
     if let Some(arn) = changes.text("credentialArn")
-        && let Err(refusal) = control.registry.check_cache_credential(registry, &stored.url(), arn).await
+        && let Err(refusal) = check_cache_credential(&control.store, registry, &stored.url(), arn).await
     {
         return Ok(Err(refusal));
     }
@@ -222,7 +225,7 @@ pub async fn delete(
     let documents = control.documents(actor, registry);
     let id = documents.stored_prefix::<CacheRule>(prefix).await?;
     control.refuse_on_edge()?;
-    control.registry.settle_cached_content(registry, &id).await?;
+    settle_cached_content(&control.store, registry, &id).await?;
     let rule = documents.take::<CacheRule>(&id).await?;
     if let Some(id) = rule.value.credential()
         && documents.find::<StoredCredential>(&id).await?.is_some_and(|stored| stored.value.is_of_cache)
@@ -263,7 +266,7 @@ pub async fn validate(
     actor.require(Ecr::ValidatePullThroughCacheRule, registry)?;
     let rule = find(&control.documents(actor, registry), prefix).await?;
     let (url, credential) = (rule.value.url(), rule.value.text("credentialArn"));
-    let result = control.registry.upstreams.test(&control.registry, registry, (&url, credential), None).await;
+    let result = control.upstreams.test(registry, &url, credential, None).await;
     Ok((rule, result.err().map(|error| error_chain(&error))))
 }
 

@@ -14,10 +14,10 @@ use cluster_core::record::Job;
 use cluster_core::state;
 use cluster_core::state::image::UpstreamImage;
 use macros::boxed;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::{RegistryError, Store};
 
 use crate::freed_space::{FreedSpace, Scope};
-use node_core::registry::{Registry, RegistryError};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 /// Time between checks of the free disk space.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,7 +28,7 @@ const DELETION_INTERVAL: Duration = Duration::from_secs(2 * 3600);
 const FREED_DIVISOR: u64 = 10;
 
 pub struct UpstreamImageEviction {
-    registry: Registry,
+    store: Store,
     /// Whether the last round deleted images.
     has_deleted: bool,
 }
@@ -58,23 +58,23 @@ impl PeriodicTask for UpstreamImageEviction {
 }
 
 impl UpstreamImageEviction {
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, has_deleted: false }
+    pub fn new(store: Store) -> Self {
+        Self { store, has_deleted: false }
     }
 
     /// Deletes images if the disk is nearly full. Returns their number.
     async fn evict(&self) -> Result<u64, RegistryError> {
-        let mut space = self.registry.blobs.volume_space().await?;
+        let mut space = self.store.blobs().volume_space().await?;
         // The cache of a bucket fills the disk on purpose, and gives way without any image being deleted.
-        if self.registry.copies.bucket().is_trusted() {
-            space.free = self.registry.blobs.available_bytes().await?;
+        if self.store.copies().bucket().is_trusted() {
+            space.free = self.store.blobs().available_bytes().await?;
         }
         let needed = needed_bytes(space);
 
         if needed == 0 {
             return Ok(0);
         }
-        let reader = self.registry.metadata.read().await?;
+        let reader = self.store.metadata().read().await?;
         let images = tokio::task::spawn_blocking(move || longest_unused_first(&reader)).await;
         let (mut deleted, mut freed) = (0, 0);
         for image in images.map_err(|_| RegistryError::Unexpected)?? {
@@ -89,7 +89,7 @@ impl UpstreamImageEviction {
         if deleted > 0 {
             let change = JobChange::RequestUrgent;
             let collect = Command::Job(Box::new(JobCommand { job: Job::Collection, change }));
-            self.registry.metadata.propose(collect).await?;
+            self.store.metadata().propose(collect).await?;
             tracing::warn!(
                 deleted,
                 freed_bytes = freed,
@@ -104,17 +104,17 @@ impl UpstreamImageEviction {
     /// because it is needed, has changed, or has no blobs on this node.
     async fn delete(&self, image: &UpstreamImage) -> Result<Option<u64>, RegistryError> {
         let UpstreamImage { repository, digest, .. } = image;
-        let node = self.registry.copies.own_receipt().node;
-        if !state::image::has_blob_on(&self.registry.metadata.read().await?, repository, digest, node)? {
+        let node = self.store.copies().own_receipt().node;
+        if !state::image::has_blob_on(&self.store.metadata().read().await?, repository, digest, node)? {
             return Ok(None);
         }
         let mut bytes = 0;
         let mut measure = |plan: &RemoveImage| {
-            let reader = self.registry.metadata.read_local()?;
+            let reader = self.store.metadata().read_local()?;
             bytes = FreedSpace::of_images(&reader, repository, plan.manifests(), Scope::Node(node))?.bytes;
             Ok(true)
         };
-        let is_deleted = self.registry.upstreams.evict(&self.registry, image, &mut measure).await?;
+        let is_deleted = store::eviction::evict(&self.store, image, &mut measure).await?;
         Ok(is_deleted.then_some(bytes))
     }
 }

@@ -1,12 +1,10 @@
 //! Shows the tags of a cache that wait, and those that upstream has deleted.
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::cool_down::next_release;
 use cluster_core::state;
-use node_core::auth::actor::Actor;
-use node_core::registry::upstream::watch::visit_watches;
-use node_core::registry::{Registry, RegistryResult as Result};
 use proto::admin::caches::{DeletedTag, ShownCache, WaitingTag};
 use proto::admin::setting::ShownSetting;
 use proto::cool_down::TagWatch;
@@ -14,6 +12,11 @@ use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::name::Reference;
 use proto::upstream::Upstream;
+use store::recall::current_recalls;
+use store::stored_manifest::stored_manifest;
+use store::{RegistryResult as Result, Store};
+use upstream::ignores_upstream;
+use upstream::watch::visit_watches;
 
 use super::cached_images::CacheId;
 use crate::names::image_name;
@@ -23,20 +26,20 @@ const MAX_SHOWN: usize = 1000;
 
 /// Blocks.
 pub(super) fn show(
-    registry: &Registry,
+    store: &Store,
     actor: &Actor,
     cache: &CacheId,
     setting: ShownSetting,
 ) -> Result<ShownCache> {
-    let (reader, mut waiting, mut deleted) = (registry.metadata.read_local()?, Vec::new(), Vec::new());
+    let (reader, mut waiting, mut deleted) = (store.metadata().read_local()?, Vec::new(), Vec::new());
     visit_watches(&reader, &cache.registry, &mut |_, repository, watch| {
         let differs =
             watch.missing_since_ms.is_some() || watch.hold.iter().any(|hold| !hold.waiting.is_empty());
         if differs
-            && let Some(upstream) = cache.upstream_of(registry, &repository)?
+            && let Some(upstream) = cache.upstream_of(store, &repository)?
             && actor.may(Ecr::DescribeImages, &repository).unwrap_or(false)
         {
-            waiting.extend(waiting_tag(registry, &repository, &upstream, &watch)?);
+            waiting.extend(waiting_tag(store, &repository, &upstream, &watch)?);
             let since_ms = cached_image(&reader, &repository, &watch.reference)?.and(watch.missing_since_ms);
             deleted.extend(
                 since_ms.map(|since_ms| DeletedTag {
@@ -57,20 +60,20 @@ pub(super) fn show(
 
 /// `None`: no image waits that clients will get.
 pub(super) fn waiting_tag(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     upstream: &Upstream,
     watch: &TagWatch,
 ) -> Result<Option<WaitingTag>> {
     let Some(cool_down) = upstream.cool_down else { return Ok(None) };
     let (mut hold, recalls) =
-        (watch.hold_of(cool_down).cloned().unwrap_or_default(), registry.current_recalls()?);
+        (watch.hold_of(cool_down).cloned().unwrap_or_default(), current_recalls(store)?);
     hold.waiting.retain(|sighting| recalls.check_digest(&sighting.digest).is_none());
     let Some((next, release_ms)) = next_release(&hold, cool_down) else { return Ok(None) };
     let is_over = match &watch.reference {
-        Reference::Tag(tag) => registry.ignores_upstream(repository, upstream, tag)?,
+        Reference::Tag(tag) => ignores_upstream(store, repository, upstream, tag)?,
         Reference::Digest(digest) => {
-            release_ms <= registry.clock.now_ms() || registry.stored_manifest(repository, digest)?.is_some()
+            release_ms <= store.clock().now_ms() || stored_manifest(store, repository, digest)?.is_some()
         }
     };
     let (image, served) = (image_name(repository, &watch.reference), hold.served);

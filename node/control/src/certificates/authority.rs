@@ -1,12 +1,12 @@
 //! The cluster's own certificate authority. The first full node that needs it makes it.
 
 use anyhow::Context as _;
+use auth::actor::Actor;
 use cluster_core::record::{RegistryDocument, format_cluster_id};
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::now_ms;
 use proto::admin::certificate::AuthorityInfo;
 use proto::tls_name::TlsNames;
 use rcgen::{KeyPair, PublicKeyData};
+use runtime::wall_clock::now_ms;
 use serde::{Deserialize, Serialize};
 
 use super::stored::{AUTHOR, SealedKey, document_id, read_local};

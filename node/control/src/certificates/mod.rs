@@ -14,9 +14,9 @@ mod x509;
 
 use std::sync::Arc;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::certificate::{CertificateSource, CertificateStatus, RenewalRequest};
 
 pub use acme::{AcmeOrders, answer_tls_challenges, http_challenge_response};

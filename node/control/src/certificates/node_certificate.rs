@@ -4,20 +4,21 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use macros::boxed;
-use node_core::data_dir::write_private;
 use node_core::http::certificate_report::inspect;
 use node_core::http::tls::{Certificate, TlsFiles};
-use node_core::telemetry::log::now_ms;
 use parking_lot::Mutex;
 use proto::admin::certificate::{CertificateInfo, CertificateProof};
 use proto::cluster_key::ClusterKey;
 use proto::tls_name::TlsNames;
+use runtime::data_dir::write_private;
+use runtime::wall_clock::now_ms;
 use rustls::sign::CertifiedKey;
 use tokio_util::sync::CancellationToken;
 

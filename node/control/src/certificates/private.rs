@@ -7,8 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
-use node_core::auth::node_key::derive_node_id;
-use node_core::telemetry::log::now_ms;
+use member::node_key::derive_node_id;
 use peer::{PeerKey, Protocol};
 use prost::Message as _;
 use proto::admin::certificate::CertificateInfo;
@@ -17,6 +16,7 @@ use proto::tls_name::TlsNames;
 use proto::wire::peer::certificate_reply::Outcome;
 use proto::wire::peer::{CertificateReply, CertificateRequest};
 use rcgen::{KeyPair, PublicKeyData as _, SubjectPublicKeyInfo};
+use runtime::wall_clock::now_ms;
 
 use super::authority::Authority;
 use super::node_certificate::NodeCertificate;
@@ -86,7 +86,7 @@ fn edge_names(control: &Control, node: NodeId) -> Result<TlsNames> {
 
 /// Asks full nodes for a certificate for this edge, its gateway first.
 async fn request(control: &Control, key: &KeyPair) -> Result<String> {
-    let copies = &control.registry.copies;
+    let copies = control.store.copies();
     let voters = control.metadata.members().borrow().voters.clone();
     let leader = control.metadata.gateway();
     let nodes = leader.into_iter().chain(voters.into_iter().filter(|voter| Some(*voter) != leader));
@@ -109,7 +109,7 @@ pub fn serve_edges(control: &Control) {
         return;
     }
     let server = control.clone();
-    control.registry.copies.peers.serve(Protocol::Certificate, move |caller, message| {
+    control.store.copies().peers.serve(Protocol::Certificate, move |caller, message| {
         let control = server.clone();
         async move {
             let outcome = match sign_for_edge(&control, caller, &message).await {

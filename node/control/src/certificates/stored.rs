@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_core::record::{EncryptedSecret, Redacted};
-use node_core::adapters::secrets::SecretsError;
-use node_core::auth::keyring::KeyringError;
+use member::keyring::KeyringError;
+use member::secrets::SecretsError;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub(super) struct SealedKey {
 impl SealedKey {
     /// Encrypts `text` for the document `id`.
     pub(super) async fn seal(control: &Control, id: &DocumentId, text: &str) -> Result<Self> {
-        let sealed = control.registry.outbound.secrets.seal(&owner(id), text.as_bytes()).await?;
+        let sealed = control.store.outbound().secrets.seal(&owner(id), text.as_bytes()).await?;
         Ok(Self { bytes: STANDARD.encode(sealed.bytes.0), key_number: sealed.key_number })
     }
 
@@ -33,7 +33,7 @@ impl SealedKey {
     pub(super) async fn open(&self, control: &Control, id: &DocumentId) -> Result<Option<String>> {
         let bytes = Redacted(STANDARD.decode(&self.bytes).unwrap_or_default());
         let sealed = EncryptedSecret { bytes, key_number: self.key_number };
-        match control.registry.outbound.secrets.unseal(&owner(id), &sealed).await {
+        match control.store.outbound().secrets.unseal(&owner(id), &sealed).await {
             Ok(bytes) => Ok(String::from_utf8(bytes).ok()),
             Err(SecretsError::KeyLost | SecretsError::Keyring(KeyringError::Damaged)) => Ok(None),
             Err(error) => Err(error.into()),
@@ -51,7 +51,7 @@ pub(super) fn document_id(text: &str) -> Result<DocumentId> {
 
 /// Returns a document by this node's state, which needs no quorum.
 pub(super) fn read_local<T: Document>(control: &Control, id: &DocumentId) -> Result<Option<T>> {
-    let record = control.registry.document(control.default_registry(), T::KIND, id)?;
+    let record = control.store.document(control.default_registry(), T::KIND, id)?;
     record
         .map(|record| T::read(&record.text).ok_or_else(|| refused::<T>(id, DocumentRefusal::Unreadable)))
         .transpose()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 use super::node_certificate::{NodeCertificate, TlsSettings};
 use super::{acme, private};

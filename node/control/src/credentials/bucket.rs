@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use node_core::adapters::bucket::CurrentBucket;
-use node_core::registry::credential::StoredCredential;
+use copies::bucket::CurrentBucket;
 use outgoing::{Bucket, BucketAddress, BucketError, BucketLogin};
 use proto::admin::bucket::BucketLocation;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
+use store::credential::StoredCredential;
 
 use crate::{Control, Error, Result};
 
@@ -40,7 +40,7 @@ pub(super) async fn test_key(
     let address = BucketAddress::of(location).map_err(Error::invalid)?;
     new.check(address.server())
         .map_err(|_| refused("store the key for another server under another name".to_owned()))?;
-    let client = control.registry.outbound.client().map_err(Error::conflict)?;
+    let client = control.store.outbound().client().map_err(Error::conflict)?;
     let login = BucketLogin::Key { id: new.user.clone(), secret, session_token: None };
     match tokio::time::timeout(TIMEOUT, async { Bucket::new(client, &address, login)?.owner().await }).await {
         Ok(Err(

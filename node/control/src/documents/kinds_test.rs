@@ -91,7 +91,7 @@ fn set_names_each_field_that_it_drops_and_update_keeps_all_others() {
         ("000000000000/local".parse().unwrap(), "ecr-pullthroughcache/c".parse().unwrap());
     let cache = json!({
         "upstreamRegistryUrl": url, "upstreamRepositoryPrefix": "p",
-        "credentialArn": node_core::registry::credential::arn(&registry, &login),
+        "credentialArn": store::credential::arn(&registry, &login),
         proto::upstream::TAG_TTL_MEMBER: 0, proto::upstream::ALLOW_MEMBER: ["a"], proto::upstream::DENY_MEMBER: ["d"],
         proto::cool_down::COOL_DOWN_MEMBER: 3600, proto::cool_down::NEW_IMAGES_MEMBER: "refuse",
         proto::cool_down::WHEN_DELETED_MEMBER: "delete",

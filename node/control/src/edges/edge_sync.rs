@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use cluster::{FetchEntriesError, Member, Metadata};
 use cluster_core::{plan, state};
 use macros::boxed;
+use member::address_book::AddressBook;
 use proto::identity::{NodeId, Region, Zone};
 use tokio_util::sync::CancellationToken;
-
-use node_core::adapters::address_book::AddressBook;
 
 /// Time limit for a response, which may be a large manifest over a slow connection. A dead connection ends the request
 /// earlier.

@@ -1,10 +1,10 @@
 //! Lists the edges, and the bytes that all nodes have reported.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::plan::problems::EDGE_PROBLEMS;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::edges::{EdgeQuery, Edges, FleetTraffic};
 
 use super::reports::Fleet;

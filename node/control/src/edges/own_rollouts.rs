@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_core::plan::rollout::fingerprint;
-use node_core::registry::Registry;
-use node_core::registry::prefetch::SelectedImage;
 use parking_lot::Mutex;
 use peer::exchange::{Connect, Origin};
 use proto::admin::edge_report::MAX_ROLLOUTS;
 use proto::admin::rollout::{Delay, RolloutCost, RolloutReport};
 use proto::digest::Digest;
+use store::Store;
+use store::prefetch::SelectedImage;
 
 /// The job that prefetches writes this, and the one that reports reads it. Clones share it.
 #[derive(Clone, Default)]
@@ -41,17 +41,14 @@ impl OwnRollouts {
     /// Takes the selected images, each with whether it may be fetched now, and the sizes of the missing blobs.
     pub(super) fn plan(
         &self,
-        registry: &Registry,
+        store: &Store,
         mut images: Vec<(SelectedImage, bool)>,
         missing: &BTreeMap<Digest, u64>,
     ) {
         // Clients may have pulled some meanwhile.
         let before: BTreeSet<Digest> =
             self.0.lock().images.iter().flatten().flat_map(|image| image.missing.keys().copied()).collect();
-        before
-            .iter()
-            .filter(|blob| !missing.contains_key(blob))
-            .for_each(|blob| self.arrived(registry, blob));
+        before.iter().filter(|blob| !missing.contains_key(blob)).for_each(|blob| self.arrived(store, blob));
 
         images.sort_by_key(|(image, may_fetch)| Reverse((image.pushed_ms, *may_fetch)));
         let mut seen = BTreeSet::new();
@@ -71,8 +68,8 @@ impl OwnRollouts {
     }
 
     /// Adds the cost of a blob to the images that lacked it.
-    pub(super) fn arrived(&self, registry: &Registry, blob: &Digest) {
-        let fetches = &registry.copies.fetches;
+    pub(super) fn arrived(&self, store: &Store, blob: &Digest) {
+        let fetches = &store.copies().fetches;
         let cost_of = |Origin { holder, bytes, delta, .. }| {
             let cluster_bytes = if fetches.connect().is_behind_uplink(holder) { bytes } else { 0 };
             let saved_by_deltas = delta.map_or(0, |(_, rebuilt)| rebuilt.saturating_sub(bytes));
@@ -103,11 +100,11 @@ impl OwnRollouts {
     /// Returns the newest images, and the push time of the next one. `None`: the rules have not been read yet.
     pub(super) fn report(
         &self,
-        registry: &Registry,
+        store: &Store,
         is_over_budget: bool,
     ) -> Option<(Vec<RolloutReport>, Option<u64>)> {
-        let running: BTreeMap<_, _> = registry
-            .copies
+        let running: BTreeMap<_, _> = store
+            .copies()
             .fetches
             .progress(usize::MAX)
             .into_iter()

@@ -7,8 +7,8 @@ use std::time::Duration;
 use cluster::Metadata;
 use cluster_core::state;
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(60);

@@ -13,21 +13,23 @@ use blobs::BlobCopy;
 use bytes::Bytes;
 use cluster_core::plan::prefetch::applies_to;
 use cluster_core::state;
+use copies::holdings::held_bytes_here;
 use futures::future::join_all;
 use macros::boxed;
+use node_core::images::Images;
+use node_core::images::served::{add_prefetched_images, find_served_images, signatures_of_served_images};
 use peer::exchange::PeerLocality;
 use proto::admin::rollout::Delay;
 use proto::digest::Digest;
 use proto::identity::NodeId;
-
-use super::own_rollouts::OwnRollouts;
-use node_core::adapters::holdings::held_bytes_here;
-use node_core::registry::prefetch::{
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use store::RegistryError;
+use store::prefetch::{
     PinnedBlobs, PinnedBlobsCache, PrefetchRule, SelectedImage, awaits_layers, rules, selected_images,
 };
-use node_core::registry::{Registry, RegistryError};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::{error_chain, now_ms};
+
+use super::own_rollouts::OwnRollouts;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest time between scans of all images, even without a known change.
@@ -49,7 +51,7 @@ const MAX_CLIENT_WAIT: Duration = Duration::from_secs(10);
 
 pub struct Prefetch {
     node: NodeId,
-    registry: Registry,
+    images: Images,
     pins: PinnedBlobsCache,
     rollouts: OwnRollouts,
     last: Option<LastPass>,
@@ -111,8 +113,8 @@ impl PeriodicTask for Prefetch {
     /// Cancel-safe: the received part of a blob stays.
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        if self.registry.edge.is_some() && !self.knows_served {
-            self.registry.find_served_images().await?;
+        if self.images.store().edge().is_some() && !self.knows_served {
+            find_served_images(&self.images).await?;
             self.knows_served = true;
         }
         let input = self.input()?;
@@ -128,7 +130,7 @@ impl PeriodicTask for Prefetch {
         let started = Instant::now();
         let mut pending = self.pending_copies(input.rules.clone()).await?;
         let missing = self.missing_copies(&pending).await?;
-        self.rollouts.plan(&self.registry, std::mem::take(&mut pending.images), &missing);
+        self.rollouts.plan(self.images.store(), std::mem::take(&mut pending.images), &missing);
         let duration = started.elapsed();
         let awaits_layers = pending.awaits_layers;
         let is_complete = self.fetch(pending, missing, started).await? && !awaits_layers;
@@ -139,16 +141,16 @@ impl PeriodicTask for Prefetch {
 }
 
 impl Prefetch {
-    pub fn new(node: NodeId, registry: Registry, pins: PinnedBlobsCache, rollouts: OwnRollouts) -> Self {
-        Self { node, registry, pins, rollouts, last: None, knows_served: false }
+    pub fn new(node: NodeId, images: Images, pins: PinnedBlobsCache, rollouts: OwnRollouts) -> Self {
+        Self { node, images, pins, rollouts, last: None, knows_served: false }
     }
 
     fn input(&self) -> Result<PrefetchInput, RegistryError> {
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.images.store().metadata().read_local()?;
         let Some(record) = state::node::node(&reader, self.node)? else {
             return Ok(PrefetchInput::default());
         };
-        let now_ms = self.registry.clock.now_ms();
+        let now_ms = self.images.store().clock().now_ms();
         let is_own = |rule: &PrefetchRule| {
             rule.prefetch.is_active(now_ms) && applies_to(&rule.images, &rule.prefetch, self.node, &record)
         };
@@ -156,13 +158,13 @@ impl Prefetch {
             let may_fetch = rule.prefetch.may_fetch(now_ms);
             (rule, may_fetch)
         });
-        let disk = self.registry.blobs.metrics();
-        let (rules, fetches): (Vec<_>, _) = (rules.collect(), &self.registry.copies.fetches);
+        let disk = self.images.store().blobs().metrics();
+        let (rules, fetches): (Vec<_>, _) = (rules.collect(), &self.images.store().copies().fetches);
         let is_waiting = rules.iter().any(|(_, may_fetch)| !may_fetch) && fetches.progress(1).is_empty();
         Ok(PrefetchInput {
             event: state::event::newest_number(&reader)?,
             recalls: state::document::settings_version(&reader)?,
-            served: self.registry.served.version(),
+            served: self.images.served().version(),
             lost_copies: disk.evicted_copies.get() + disk.damaged_copies.get(),
             fetched: is_waiting.then(|| PeerLocality::ALL.map(|locality| fetches.received_bytes(locality))),
             rules,
@@ -170,27 +172,32 @@ impl Prefetch {
     }
 
     async fn pending_copies(&self, rules: Vec<(PrefetchRule, bool)>) -> Result<PendingCopies, RegistryError> {
-        let (reader, registry) = (self.registry.metadata.read_local()?, self.registry.clone());
+        let (reader, images) = (self.images.store().metadata().read_local()?, self.images.clone());
         let list = move || {
-            let mut blobs = registry.signatures_of_served_images()?;
-            let (mut allowed_now, mut images) = (blobs.clone(), Vec::new());
+            let mut blobs = signatures_of_served_images(&images)?;
+            let (mut allowed_now, mut selected) = (blobs.clone(), Vec::new());
             let (since_ms, mut is_waiting) =
-                (registry.clock.now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
+                (images.store().clock().now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
             for (rule, may_fetch) in &rules {
                 is_waiting = is_waiting || awaits_layers(&reader, &rule.images, since_ms)?;
-                if registry.edge.is_some() {
-                    registry.add_prefetched_images(&rule.images)?;
+                if images.store().edge().is_some() {
+                    add_prefetched_images(&images, &rule.images)?;
                 }
-                for image in selected_images(&reader, &registry.recalls, &rule.images)? {
+                for image in selected_images(&reader, images.store().recalls(), &rule.images)? {
                     if *may_fetch {
                         allowed_now.extend(&image.blobs);
                     }
                     blobs.extend(&image.blobs);
-                    images.push((image, *may_fetch));
+                    selected.push((image, *may_fetch));
                 }
             }
             let allowed_now = allowed_now.into_values().collect();
-            Ok::<_, RegistryError>(PendingCopies { blobs, allowed_now, awaits_layers: is_waiting, images })
+            Ok::<_, RegistryError>(PendingCopies {
+                blobs,
+                allowed_now,
+                awaits_layers: is_waiting,
+                images: selected,
+            })
         };
         tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)?
     }
@@ -198,7 +205,7 @@ impl Prefetch {
     /// Returns the blobs that have no file on this node, with their sizes.
     async fn missing_copies(&self, pending: &PendingCopies) -> Result<BTreeMap<Digest, u64>, RegistryError> {
         let wanted: Vec<_> = pending.blobs.values().map(|copy| (copy.digest, copy.generation)).collect();
-        let existing = self.registry.blobs.existing_copies(&wanted).await?;
+        let existing = self.images.store().blobs().existing_copies(&wanted).await?;
         let absent =
             pending.blobs.values().filter(|copy| !existing.contains(&(copy.digest, copy.generation)));
         Ok(absent.map(|copy| (copy.digest, copy.size)).collect())
@@ -219,7 +226,9 @@ impl Prefetch {
         let mut remaining: Vec<&BlobCopy> =
             pending.allowed_now.iter().filter(|copy| missing.contains_key(&copy.digest)).collect();
         // Begins with another blob each time, because fetches that fail slowly could use up the whole time.
-        let first = usize::try_from(now_ms()).unwrap_or_default().checked_rem(remaining.len());
+        let first = usize::try_from(self.images.store().clock().now_ms())
+            .unwrap_or_default()
+            .checked_rem(remaining.len());
         remaining.rotate_left(first.unwrap_or_default());
         while !remaining.is_empty() && started.elapsed() < MAX_FETCH_TIME {
             self.wait_for_clients().await;
@@ -229,12 +238,12 @@ impl Prefetch {
                 remaining.iter().for_each(|copy| self.rollouts.failed(copy.digest, Delay::Disk));
                 break;
             }
-            let fetches = batch.iter().map(|copy| self.registry.copies.fetch(copy, Bytes::new()));
+            let fetches = batch.iter().map(|copy| self.images.store().copies().fetch(copy, Bytes::new()));
             for (copy, result) in batch.iter().zip(join_all(fetches).await) {
                 match result {
                     Ok(()) => {
                         missing.remove(&copy.digest);
-                        self.rollouts.arrived(&self.registry, &copy.digest);
+                        self.rollouts.arrived(self.images.store(), &copy.digest);
                     }
                     Err(error) => {
                         tracing::warn!(digest = %copy.digest, reason = %error_chain(&error), "cannot prefetch a blob");
@@ -253,13 +262,13 @@ impl Prefetch {
         &self,
         remaining: &mut Vec<&'a BlobCopy>,
     ) -> Result<Vec<&'a BlobCopy>, RegistryError> {
-        let space = self.registry.blobs.volume_space().await?;
+        let space = self.images.store().blobs().volume_space().await?;
         let (mut free, mut batch) = (space.free.saturating_sub(space.headroom()), Vec::new());
         let mut index = 0;
         while index < remaining.len() && batch.len() < MAX_CONCURRENT_FETCHES {
             let copy = remaining[index];
             // The part that was received before already has its space.
-            let missing_bytes = copy.size - held_bytes_here(&self.registry.blobs, copy).await;
+            let missing_bytes = copy.size - held_bytes_here(self.images.store().blobs(), copy).await;
             if missing_bytes <= free {
                 free -= missing_bytes;
                 batch.push(remaining.remove(index));
@@ -273,7 +282,7 @@ impl Prefetch {
     /// Waits while clients of this node wait for bytes, up to a limit.
     async fn wait_for_clients(&self) {
         let started = Instant::now();
-        while self.registry.copies.fetches.has_readers() && started.elapsed() < MAX_CLIENT_WAIT {
+        while self.images.store().copies().fetches.has_readers() && started.elapsed() < MAX_CLIENT_WAIT {
             tokio::time::sleep(CLIENT_POLL_INTERVAL).await;
         }
     }

@@ -1,9 +1,9 @@
 //! Rules that make nodes fetch images before they are pulled, and the progress of the nodes. Only
 //! callers that may manage the cluster can change rules, because rules use its disks and connections.
 
-use crate::documents::{Document, Fields, Format, field, stored_as_json};
 use std::collections::BTreeMap;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::plan::prefetch::applies_to;
 use cluster_core::record::{NodeKind, NodeRecord, RegistryDocument};
@@ -17,12 +17,12 @@ use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use store::prefetch::{PrefetchRule, blobs_of, rules};
+use upstream::UpstreamSelection;
 
+use crate::documents::{Document, Fields, Format, field, stored_as_json};
 use crate::names::{find_node, kind_document};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
-use node_core::registry::upstream::UpstreamSelection;
 
 const NOT_FOUND: Error = Error::NotFound("there is no rule for exactly these images");
 
@@ -59,7 +59,7 @@ pub async fn set(
         *node = find_node(&control.metadata.read_local()?, node)?.to_string();
     }
     let images = parse_images(control, request.registry.as_deref(), &request.images)?;
-    let after = |seconds: u64| control.registry.clock.now_ms().saturating_add(seconds.saturating_mul(1000));
+    let after = |seconds: u64| control.store.clock().now_ms().saturating_add(seconds.saturating_mul(1000));
     let prefetch = Prefetch {
         nodes: request.nodes,
         hours: request.hours,
@@ -138,7 +138,7 @@ async fn rule_progress(
 ) -> Result<PrefetchProgress> {
     // An edge has no passwords for upstream registries.
     let selection =
-        UpstreamSelection::of(&control.registry, images)?.filter(|_| control.registry.edge.is_none());
+        UpstreamSelection::of(&control.upstreams, images)?.filter(|_| control.store.edge().is_none());
     let missing = match selection {
         Some(selection) => selection.missing_images().await,
         None => Ok(0),
@@ -148,7 +148,7 @@ async fn rule_progress(
         .into_iter()
         .filter(|(node, record)| applies_to(images, prefetch, *node, record))
         .collect();
-    let recalls = control.registry.recalls.clone();
+    let recalls = control.store.recalls().clone();
     let blobs = tokio::task::spawn_blocking(move || blobs_of(&reader, &recalls, &selector)).await;
     let blobs = blobs.map_err(|_| Error::Unavailable("the images could not be listed"))??;
     let copies: Vec<_> = blobs.into_values().collect();

@@ -1,15 +1,16 @@
 //! Lists the pushes that this edge accepted without contact to the cluster, and retries or drops
 //! them.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use macros::boxed;
 use proto::admin::outbox::{Outbox, OutboxPush, RetryRequest};
 use proto::name::Reference;
+use runtime::telemetry::log::error_chain;
+use store::outbox;
+use store::outbox::OutboxError;
 
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::outbox::{self, OutboxError};
-use node_core::telemetry::log::error_chain;
 
 const NO_PUSH: Error = Error::NotFound("there is no such push in the outbox");
 
@@ -48,7 +49,7 @@ pub async fn remove(control: &Control, actor: &Actor, id: u64) -> Result<OutboxP
 fn require_outbox(control: &Control) -> Result<&outbox::Outbox> {
     let none =
         || Error::conflict("this node has no outbox: send the request to an edge that runs with --outbox");
-    control.registry.outbox.as_ref().ok_or_else(none)
+    control.store.outbox().ok_or_else(none)
 }
 
 fn push_document(push: &outbox::QueuedPush) -> OutboxPush {

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::node::{NodeCommand, Removal};
 use cluster_core::command::{Command, Response};
 use cluster_core::state;
 use futures::future::try_join_all;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::now_ms;
 use proto::admin::audit::AuditEntry;
 use proto::admin::edges::{EdgeInfo, EdgeRemoval, EdgeRemovalRequest, EdgeState};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::wall_clock::now_ms;
 
 use super::reports::Fleet;
 use crate::{Control, Error, Result};
@@ -34,7 +34,7 @@ pub async fn remove(
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
     let mut edges = fleet.edges(&state::node::nodes(&control.metadata.read().await?)?);
-    let (now_ms, away_ms) = (control.registry.clock.now_ms(), request.away_seconds.saturating_mul(1000));
+    let (now_ms, away_ms) = (control.store.clock().now_ms(), request.away_seconds.saturating_mul(1000));
     edges.retain(|edge| {
         edge.state != EdgeState::Connected
             && now_ms.saturating_sub(edge.last_contact_ms) >= away_ms
@@ -101,7 +101,7 @@ impl PeriodicTask for AutomaticRemoval {
     async fn run_once(&mut self) -> TaskResult {
         let Self(control, fleet) = &*self;
         let (nodes, now_ms) =
-            (state::node::nodes(&control.metadata.read_local()?)?, control.registry.clock.now_ms());
+            (state::node::nodes(&control.metadata.read_local()?)?, control.store.clock().now_ms());
         let due = nodes.iter().find(|(node, record)| fleet.table().is_due_for_removal(*node, record, now_ms));
         if let Some(edge) = due.and_then(|(node, record)| fleet.edge(*node, record)) {
             let [principal, source, reason] =

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use cluster_core::plan::problems::reported_problems;
 use cluster_core::state;
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use parking_lot::Mutex;
 use peer::CallError;
 use peer::exchange::{CrossRegionPolicy, PeerLocality};
@@ -18,6 +17,7 @@ use proto::admin::edge_report::{ByteCounts, EdgeReport};
 use proto::admin::rollout::RolloutCost;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use serde::{Deserialize, Serialize};
 
 use super::own_rollouts::OwnRollouts;
@@ -153,7 +153,7 @@ impl Reporter {
         let Some(report) = self.report() else { return };
         let sent = self.sent.as_ref().filter(|(_, node)| *node == followed);
         let is_due = sent
-            .is_none_or(|(sent, _)| waited >= interval(sent, &report, self.control.registry.clock.now_ms()));
+            .is_none_or(|(sent, _)| waited >= interval(sent, &report, self.control.store.clock().now_ms()));
         // With a full disk, an edge cannot follow.
         let Some(to) =
             followed.or(self.control.metadata.leader().filter(|_| report.cannot_store)).filter(|_| is_due)
@@ -161,7 +161,7 @@ impl Reporter {
             return;
         };
         let row = self.next_row(report.clone());
-        let result = call::<()>(&self.control.registry, to, Topic::Report, &row, CALL_TIMEOUT).await;
+        let result = call::<()>(&self.control.store, to, Topic::Report, &row, CALL_TIMEOUT).await;
         if let Err(error) = result {
             tracing::debug!(node.id = %to, %error, "cannot send the report of this edge");
         }
@@ -174,7 +174,7 @@ impl Reporter {
     fn next_row(&mut self, report: EdgeReport) -> Row {
         self.number += 1;
         let mut row =
-            Row { sequence: (self.control.registry.copies.incarnation, self.number), received_ms: 0, report };
+            Row { sequence: (self.control.store.copies().incarnation, self.number), received_ms: 0, report };
         while encode(&row).len() > MAX_REPORT_SIZE && row.report.rollouts.pop().is_some() {
             row.report.unlisted_until_ms = Some(u64::MAX);
         }
@@ -183,11 +183,11 @@ impl Reporter {
 
     /// `None`: the prefetch rules have not been read yet.
     fn report(&self) -> Option<EdgeReport> {
-        let (registry, ReportSources { absence, bandwidth, rollouts, audit }) =
-            (&self.control.registry, &self.sources);
-        let (own, (used, limits)) = (registry.metadata.own_report(), bandwidth.current());
-        let outbox = registry.outbox.as_ref().map(|outbox| outbox.stats()).unwrap_or_default();
-        let listed = rollouts.report(registry, limits.wide_area != CrossRegionPolicy::Open);
+        let (store, ReportSources { absence, bandwidth, rollouts, audit }) =
+            (&self.control.store, &self.sources);
+        let (own, (used, limits)) = (store.metadata().own_report(), bandwidth.current());
+        let outbox = store.outbox().map(|outbox| outbox.stats()).unwrap_or_default();
+        let listed = rollouts.report(store, limits.wide_area != CrossRegionPolicy::Open);
         let (rollouts, unlisted_until_ms) = listed.or(own.cannot_store.then(Default::default))?;
         let (audit_behind_ms, audit_dropped) = *audit.lock();
         let report = EdgeReport {
@@ -202,7 +202,7 @@ impl Reporter {
             network_faults: own.network.faults.values().filter(|fault| fault.responds()).count() as u64,
             exhausted_file_limit: own.exhausted_file_limit,
             deltas: own.deltas,
-            cache_bytes: registry.blobs.metrics().cache_bytes.load(Relaxed),
+            cache_bytes: store.blobs().metrics().cache_bytes.load(Relaxed),
             outbox_waiting: outbox.waiting,
             outbox_refused: outbox.refused,
             outbox_stuck_seconds: outbox.oldest_seconds.min(self.cut_off_at.elapsed().as_secs()),
@@ -221,7 +221,7 @@ impl Reporter {
     }
 
     fn traffic(&self) -> ByteCounts {
-        let (sources, fetches) = (&self.control.registry.source_bytes, &self.control.registry.copies.fetches);
+        let (sources, fetches) = (self.control.store.source_bytes(), &self.control.store.copies().fetches);
         let [site, region, other_regions] =
             PeerLocality::ALL.map(|locality| fetches.received_bytes(locality));
         let deltas = fetches.connect().deltas.metrics.savings().received;

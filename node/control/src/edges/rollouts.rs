@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
@@ -13,14 +14,15 @@ use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
 use futures::future::try_join_all;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::prefetch::{PrefetchRule, SelectedImage, rules, selected_images};
-use node_core::registry::tagged_images::TaggedImage;
-use node_core::registry::upstream::is_complete;
 use proto::admin::rollout::{Rollout, RolloutQuery, Rollouts};
 use proto::ecr::OperationName;
 use proto::identity::NodeId;
 use proto::name::Reference;
+use store::is_complete;
+use store::prefetch::{PrefetchRule, SelectedImage, rules, selected_images};
+use store::recall::recall_of_image;
+use store::tagged_images::TaggedImage;
+use upstream::upstream_of;
 
 use super::list::require_full_node;
 use super::reports::Fleet;
@@ -51,7 +53,7 @@ pub async fn show(control: &Control, actor: &Actor, query: RolloutQuery, fleet: 
                     || named_tag(&reference).iter().any(|tag| rule.images.matches_tag(tag)))
         };
         let is_coming =
-            control.registry.upstream_of(&repository)?.is_some() && survey.rules_of(&repository).any(fetches);
+            upstream_of(&control.store, &repository)?.is_some() && survey.rules_of(&repository).any(fetches);
         let registry = repository.registry.to_string();
         return is_coming
             .then(|| Rollout {
@@ -62,7 +64,7 @@ pub async fn show(control: &Control, actor: &Actor, query: RolloutQuery, fleet: 
             })
             .ok_or(Error::NoImage);
     };
-    if let Some(recalled) = control.registry.recall_of_image(&repository, &image.image.digest)? {
+    if let Some(recalled) = recall_of_image(&control.store, &repository, &image.image.digest)? {
         return Err(Error::Conflict(format!("no node prefetches the image, because it is {recalled}")));
     }
     let mut rollout = survey.rollout(&image, query.image.clone(), query.connected_only).await?;
@@ -83,7 +85,7 @@ pub async fn list(control: &Control, actor: &Actor, fleet: Fleet) -> Result<Roll
     let (survey, mut newest) = (Survey::new(control, fleet, &reader)?, BTreeMap::new());
     for rule in &survey.rules {
         for selected in
-            tokio::task::block_in_place(|| selected_images(&reader, &control.registry.recalls, &rule.images))?
+            tokio::task::block_in_place(|| selected_images(&reader, control.store.recalls(), &rule.images))?
         {
             let TaggedImage { repository, digest, tags } = &selected.image;
             let name = match tags.iter().find(|tag| rule.images.matches_own_tag(tag)) {
@@ -126,7 +128,7 @@ struct Survey<'a> {
 
 impl<'a> Survey<'a> {
     fn new(control: &'a Control, fleet: Fleet, reader: &StateReader) -> Result<Self> {
-        let (mut rules, now_ms) = (rules(reader)?, control.registry.clock.now_ms());
+        let (mut rules, now_ms) = (rules(reader)?, control.store.clock().now_ms());
         rules.retain(|rule| rule.prefetch.is_active(now_ms));
         Ok(Self { control, fleet, rules, nodes: state::node::nodes(reader)?, now_ms })
     }
@@ -195,16 +197,16 @@ impl<'a> Survey<'a> {
 
     /// Whether a cache lacks platforms or layers of the image, or has got some since `selected` was read.
     fn awaits_cache(&self, selected: &SelectedImage) -> Result<bool> {
-        let (registry, TaggedImage { repository, digest, .. }) = (&self.control.registry, &selected.image);
-        if registry.upstream_of(repository)?.is_none() {
+        let (store, TaggedImage { repository, digest, .. }) = (&self.control.store, &selected.image);
+        if upstream_of(store, repository)?.is_none() {
             return Ok(false);
         }
         let read = |extent| -> Result<_> {
-            Ok(whole(&registry.metadata.read_local()?, repository, digest, extent)?.unwrap_or_default())
+            Ok(whole(&store.metadata().read_local()?, repository, digest, extent)?.unwrap_or_default())
         };
         let parts = read(Extent::Parts)?;
         for part in parts.digests() {
-            if !is_complete(registry, repository, &part)? {
+            if !is_complete(store, repository, &part)? {
                 return Ok(true);
             }
         }

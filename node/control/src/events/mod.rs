@@ -5,13 +5,13 @@ pub(crate) mod payload;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord};
-use cluster_core::state::StateResult;
 use cluster_core::state::history::{EventScope, HistoryPage, event_scope};
-use cluster_core::state::{Page, event};
+use cluster_core::state::{Page, StateResult, event};
 use futures::{Stream, stream};
 use macros::boxed;
 use proto::admin::event::Events;
@@ -25,7 +25,6 @@ use self::payload::is_covered_by;
 use crate::events::payload::{EventDetail, to_event_info};
 use crate::names::page_size;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 
 const PAGE_SIZE: usize = 1000;

@@ -2,10 +2,9 @@
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord};
+use gates::scan::{counts_by_severity, to_record_counts};
 use proto::admin::event::EventInfo;
 use proto::digest::Digest;
-
-use node_core::registry::scan::{counts_by_severity, to_record_counts};
 
 /// Parts of an event that a reader may see. Each value includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

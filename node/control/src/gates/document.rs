@@ -1,7 +1,7 @@
 //! A gate as a stored setting: its checks, its fields, and what an update of some of them implies for the others.
 
 use cluster_core::record::RegistryDocument;
-use node_core::registry::gate::{PublicKey, TrustRoot};
+use gates::gate::{PublicKey, TrustRoot};
 use proto::finding::Severity;
 use proto::gate::{Exception, Gate, MAX_GATES, ScanCondition, TrustedIdentity, TrustedKey};
 use proto::settings::DocumentId;

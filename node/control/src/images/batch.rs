@@ -1,21 +1,23 @@
 //! Reads, deletes and archives single manifests by ECR's rules. Deleted ones do not go to the trash.
 
-use cluster_core::state::image::{Extent, whole};
-use macros::boxed;
-use node_core::images::{self, ImageError, Purpose};
-use node_core::images::{Deletion, ReadImage};
-use proto::image_manifests::is_own_tag;
 use std::collections::BTreeSet;
 
+use auth::actor::Actor;
 use cluster_core::command::image::{ImageCommand, ImageIdentifier, ImageRefusal};
 use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
-use node_core::auth::actor::Actor;
+use cluster_core::state::image::{Extent, whole};
+use macros::boxed;
+use node_core::images::{self, Deletion, ImageError, Purpose, ReadImage};
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
+use proto::image_manifests::is_own_tag;
 use proto::name::{Reference, Tag};
+use store::delete::wait_until_applied;
+use store::removal::remove;
+use upstream::upstream_of;
 
 use crate::names::{identifying_tag, read_repository, resolve};
 use crate::{Control, Error, Result};
@@ -54,7 +56,7 @@ pub async fn get(
     let tags: Vec<Tag> = images.iter().flat_map(identifying_tag).cloned().collect();
     actor.require_each_tag(Ecr::BatchGetImage, repository, &tags)?;
     // A cache creates its repositories at the first pull.
-    if control.registry.upstream_of(repository)?.is_none() {
+    if upstream_of(&control.store, repository)?.is_none() {
         read_repository(control, repository).await?;
     }
     let (mut results, mut bytes) = (Vec::with_capacity(images.len()), 0);
@@ -81,7 +83,7 @@ async fn pull(
         ImageIdentifier::Digest(digest) => Reference::Digest(*digest),
         ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => Reference::Tag(tag.clone()),
     };
-    Ok(match images::read_here(&control.registry, actor, repository, &reference, Purpose::BatchGet).await {
+    Ok(match images::read_here(&control.images, actor, repository, &reference, Purpose::BatchGet).await {
         Ok(ReadImage { manifest: found, .. }) if matches!(image, ImageIdentifier::DigestAndTag(named, _) if *named != found.digest) => {
             Err(NotPulled::Refused(ImageRefusal::TagDoesNotMatchDigest))
         }
@@ -131,7 +133,7 @@ pub async fn delete(
         let (deleted_before, mut contained) = (deleted.images.len(), Vec::new());
         for position in left {
             match images::delete(
-                &control.registry,
+                &control.store,
                 repository,
                 Deletion::Manifest(images[position].clone()),
                 &author,
@@ -149,7 +151,7 @@ pub async fn delete(
         left = contained.into_iter().map(|(position, _)| position).collect();
     }
     if !deleted.images.is_empty() {
-        control.registry.wait_until_applied().await;
+        wait_until_applied(&control.store).await;
     }
     Ok(deleted)
 }
@@ -221,7 +223,7 @@ pub async fn set_storage_class(
     if target == StorageClass::Archived {
         control.refuse_on_edge()?;
         let command = RemoveImage::of_user(repository.clone(), Some(digest), Removal::Archive);
-        return match control.registry.remove(command, Some(&actor.author())).await? {
+        return match remove(&control.store, command, Some(&actor.author())).await? {
             Err(ImageRefusal::NotFound) => Err(Error::NoImage),
             archived => Ok(archived.map(|_| digest)),
         };

@@ -1,27 +1,27 @@
 //! Deletes a tag or an image. Reports the space that this frees, and when.
 
-use super::trashed;
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::Author;
+use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::Cause;
 use cluster_core::state;
+use cluster_core::state::image::KeepReason;
 use macros::boxed;
 use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
 use proto::admin::repositories::FreedSpace as FreedSpaceReport;
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::name::{Reference, Tag};
 use proto::settings::Quota;
+use store::image_deletion::{DeletionRefusal, ImageDeletion, drop_deleted, drop_trashed};
 
+use super::trashed;
 use crate::freed_space::{FreedSpace, Scope};
 use crate::names::{parse_image_reference, tag_names};
 use crate::{Control, Error, Result};
-use cluster_core::command::removal::Removal;
-use cluster_core::record::Cause;
-use cluster_core::state::image::KeepReason;
-use node_core::auth::actor::Actor;
-use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
-use proto::ecr::OperationName as Ecr;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
 /// Maximum attempts. A deletion starts again if the tags of the image change meanwhile.
@@ -52,12 +52,12 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
     for _ in 0..MAX_ATTEMPTS {
         let reader = control.metadata.read().await?;
         let planned = tokio::task::block_in_place(|| {
-            ImageDeletion::plan(&reader, &repository, &reference, (Cause::User, Removal::Trash))
+            ImageDeletion::plan(&reader, &repository, &reference, Cause::User, Removal::Trash)
         })?;
         let planned = match (planned, &reference) {
             (Err(DeletionRefusal::NotFound), Reference::Digest(digest)) if query.permanent => {
                 drop(reader);
-                let tags = trashed::tags_in_trash(&control.registry, &repository, digest).await?;
+                let tags = trashed::tags_in_trash(&control.store, &repository, digest).await?;
                 authorize(&tags)?;
                 return empty_trash(control, &repository, *digest, scope, &query).await;
             }
@@ -107,11 +107,11 @@ pub(super) async fn delete_planned(
     is_permanent: bool,
     by: &Author,
 ) -> Result<Option<ImageDeletion>> {
-    let (registry, by) = (control.registry.clone(), by.clone());
+    let (store, by) = (control.store.clone(), by.clone());
     let deletion = async move {
-        let deleted = registry.delete_planned(planned, &by).await?.ok();
+        let deleted = store::image_deletion::delete_planned(&store, planned, &by).await?.ok();
         if let Some(deleted) = deleted.as_ref().filter(|_| is_permanent) {
-            registry.drop_deleted(deleted).await?;
+            drop_deleted(&store, deleted).await?;
         }
         Ok(deleted)
     };
@@ -150,13 +150,13 @@ async fn empty_trash(
     scope: Scope,
     query: &ImageDeletionQuery,
 ) -> Result<Report> {
-    let (deleted, freed) = trashed::plan_emptying_trash(&control.registry, repository, &digest, scope)
+    let (deleted, freed) = trashed::plan_emptying_trash(&control.store, repository, &digest, scope)
         .await?
         .map_err(|refusal| deletion_error(control, repository, refusal))?;
     if !query.dry_run {
         control.refuse_on_edge()?;
         for image in &deleted {
-            control.registry.drop_trashed(repository, image).await?;
+            drop_trashed(&control.store, repository, image).await?;
         }
     }
     let reader = control.metadata.read().await?;

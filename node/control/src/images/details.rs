@@ -2,28 +2,28 @@
 
 use std::collections::BTreeMap;
 
+use auth::actor::Actor;
+use cluster::StateReader;
+use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::{Cause, Expiry};
 use cluster_core::state;
+use cluster_core::state::image::{Image, Threat, keep_reasons};
 use macros::boxed;
 use proto::admin::images::{
     AttachedArtifact, ImageConfiguration, ImageDetails, ImageQuery, LayerInfo, PlatformImage,
 };
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::manifest::Manifest;
 use serde::{Deserialize, Deserializer};
+use store::configuration::configuration_of;
+use store::keep_settings;
 
 use super::helm_chart;
 use super::info::ImageReader;
 use crate::names::{AuthorizedImage, find_image};
 use crate::{Control, Error, Result};
-use cluster::StateReader;
-use cluster_core::command::removal::Removal;
-use cluster_core::record::{Cause, Expiry};
-use cluster_core::state::image::{Image, Threat, keep_reasons};
-use node_core::auth::actor::Actor;
-use node_core::registry::configuration::configuration_of;
-use node_core::registry::keep_settings;
-use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of attached artifacts, and of indexes, in the response.
 const MAX_RELATED: usize = 100;
@@ -36,7 +36,7 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageQuery) -> Result
     let (mut details, manifest) =
         tokio::task::block_in_place(|| from_state(control, &repository, &digest, shows_authors))?;
     if let Some(digest) = configuration_of(&manifest) {
-        let bytes = control.registry.configuration(&repository, digest).await;
+        let bytes = store::configuration::configuration(&control.store, &repository, digest).await;
         if let Some(raw) = bytes.and_then(|bytes| serde_json::from_slice::<RawConfiguration>(&bytes).ok()) {
             let steps = raw.history.iter().filter(|step| !step.empty_layer);
             for (layer, step) in details.layers.iter_mut().zip(steps) {
@@ -62,8 +62,8 @@ fn from_state(
     let image = state::image::image(reader, repository, digest)?.ok_or(Error::NoImage)?;
     let content = state::manifest::manifest_content(reader, repository, digest)?.ok_or(Error::NoImage)?;
     let manifest = Manifest::parse(Some(&image.manifest.media_type), &content);
-    let manifest = manifest.map_err(|_| node_core::registry::RegistryError::Unexpected)?;
-    let images = ImageReader::new(reader, repository, &control.registry.recalls, shows_authors)?;
+    let manifest = manifest.map_err(|_| store::RegistryError::Unexpected)?;
+    let images = ImageReader::new(reader, repository, control.store.recalls(), shows_authors)?;
     let mut platform_images = Vec::new();
     if image.manifest.is_index() {
         for platform_image in images.images_of_index(digest, image.manifest.size)? {

@@ -25,12 +25,15 @@ pub(super) async fn read(
     with_values: bool,
 ) -> Option<HelmChart> {
     let configuration = manifest.blobs.first().filter(|blob| blob.media_type == CONFIGURATION_TYPE)?;
-    let chart: Value =
-        serde_json::from_slice(&control.registry.configuration(repository, &configuration.digest).await?)
-            .ok()?;
+    let chart: Value = serde_json::from_slice(
+        &store::configuration::configuration(&control.store, repository, &configuration.digest).await?,
+    )
+    .ok()?;
     let text = |name: &str| chart[name].as_str().map(str::to_owned);
     let archive = match manifest.blobs.iter().find(|blob| with_values && blob.media_type == CONTENT_TYPE) {
-        Some(content) => control.registry.configuration(repository, &content.digest).await,
+        Some(content) => {
+            store::configuration::configuration(&control.store, repository, &content.digest).await
+        }
         None => None,
     };
     Some(HelmChart {

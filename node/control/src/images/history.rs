@@ -1,6 +1,7 @@
 //! Lists the changes of a repository, the newest first, and reverts
 //! them.
 
+use auth::actor::Actor;
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Change;
@@ -10,16 +11,14 @@ use macros::boxed;
 use proto::admin::images::{ImageChange, ImageHistory, ImageHistoryQuery, UndoRequest};
 use proto::admin::lifecycle::{RestoreRequest, Restored};
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::name::{Reference, Tag};
 
 use super::trash::restore_image;
 use crate::events::payload::to_event_info;
-use crate::events::visible_detail;
-use crate::events::whole_image_events;
+use crate::events::{visible_detail, whole_image_events};
 use crate::names::{page_size, parse_image_reference};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use proto::ecr::OperationName as Ecr;
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) -> Result<ImageHistory> {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{EndedScan, ScanState, StorageClass};
-use cluster_core::state::image::Image;
-use cluster_core::state::image::pulled_images;
+use cluster_core::state::image::{Image, pulled_images};
 use cluster_core::state::{self, StateResult};
+use gates::scan::{PlatformImage, counts_by_severity, named_images};
 use proto::admin::images::{ArtifactKind, ImageInfo};
 use proto::digest::Digest;
 use proto::finding::Severity;
@@ -16,11 +16,10 @@ use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
 use proto::platform::Platform;
 use proto::role::Role;
+use store::configuration::CONFIGURATION_TYPES;
+use store::recall::{RecallSet, Recalls};
 
 use crate::names::tag_names;
-use node_core::registry::configuration::CONFIGURATION_TYPES;
-use node_core::registry::recall::{RecallSet, Recalls};
-use node_core::registry::scan::{PlatformImage, counts_by_severity, named_images};
 
 /// Maximum number of platforms that are shown for an index.
 const MAX_PLATFORMS: usize = 100;

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::{self, StateResult};
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use node_core::images::{ImageError, Route};
 use node_core::layers::{self, Open, Purpose};
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::manifest::Manifest;
+use store::cache_rule::is_of_cache;
+use store::pull::{find_blob, may_skip_upload};
+use store::recall::current_recalls;
 
 use crate::names::read_repository;
 use crate::{Control, Error, Result};
@@ -39,12 +42,12 @@ pub async fn available(
     let (reader, _) = read_repository(control, repository).await?;
     let mut types = tokio::task::block_in_place(|| media_types(&reader, repository, digests.clone()))?;
     drop(reader);
-    let (registry, mut layers) = (&control.registry, BTreeMap::new());
+    let (store, mut layers) = (&control.store, BTreeMap::new());
     for digest in digests {
         if !layers.contains_key(&digest)
-            && registry.current_recalls()?.check_digest(&digest).is_none()
-            && let Some((copy, record)) = registry.find_blob(repository, &digest).await?
-            && registry.may_skip_upload(repository, &copy, &record).await?
+            && current_recalls(store)?.check_digest(&digest).is_none()
+            && let Some((copy, record)) = find_blob(store, repository, &digest).await?
+            && may_skip_upload(store, repository, &copy, &record).await?
         {
             layers
                 .insert(digest, AvailableLayer { size_bytes: copy.size, media_type: types.remove(&digest) });
@@ -115,7 +118,7 @@ pub async fn download_token(
     actor.require(Ecr::GetDownloadUrlForLayer, repository)?;
     read_repository(control, repository).await?;
     let open = Open { purpose: Purpose::Address, route: Route::Here, streams: false };
-    match layers::open(&control.registry, actor, repository, *digest, open).await {
+    match layers::open(&control.images, actor, repository, *digest, open).await {
         Ok(_) | Err(ImageError::NotFound | ImageError::MayNotFetch) => {}
         Err(ImageError::Recalled(recalled)) => {
             return Ok(Err(DownloadRefusal::Recalled(recalled.to_string())));
@@ -129,12 +132,13 @@ pub async fn download_token(
     Ok(match state::blob::linked_blob(&reader, repository, digest)? {
         None => Err(DownloadRefusal::NotFound),
         // A cache may have evicted the image since the client read it.
-        Some((link, _)) if link.references == 0 && !control.registry.is_of_cache(repository)? => {
+        Some((link, _)) if link.references == 0 && !is_of_cache(&control.store, repository)? => {
             Err(DownloadRefusal::Unused)
         }
         Some(_) => {
             let token = control.node.authenticator.tokens.issue_download(
-                (actor.identity(), actor.client()),
+                actor.identity(),
+                actor.client(),
                 repository,
                 digest,
             );

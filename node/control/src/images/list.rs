@@ -6,23 +6,24 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::TagRecord;
 use cluster_core::state::image::{Image, ImageCursor};
 use cluster_core::state::{self, Page, StateResult};
+use gates::gate::check_image;
 use macros::boxed;
 use proto::admin::images::{ImageInfo, ImageList, ImageListQuery, ImageOrder};
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::name::Tag;
 use proto::role::Role;
+use store::gate_settings::has_gate;
 
-use super::info::ImageReader;
-use super::info::role;
+use super::info::{ImageReader, role};
 use crate::names::page_size;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of images or tags that are read for one page.
 const MAX_ROWS_READ: usize = 5000;
@@ -44,7 +45,7 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
         return Err(Error::NoRepository);
     }
     let shows_authors = actor.is_of_account(&repository);
-    let images = ImageReader::new(&reader, &repository, &control.registry.recalls, shows_authors)?;
+    let images = ImageReader::new(&reader, &repository, control.store.recalls(), shows_authors)?;
     let (limit, after) = (page_size(query.limit)?, query.after.as_deref());
     let listing = Listing { images, query: &query, limit };
     let page = || match query.order {
@@ -61,7 +62,7 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
 }
 
 async fn mark_refused(control: &Control, repository: &RepositoryId, images: &mut [ImageInfo]) {
-    if matches!(control.registry.has_gate(repository), Ok(false)) {
+    if matches!(has_gate(&control.store, repository), Ok(false)) {
         images.iter_mut().for_each(|image| image.refused_by_gate = Some(false));
         return;
     }
@@ -78,7 +79,7 @@ pub(crate) async fn is_refused(
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Option<bool> {
-    let decision = control.registry.check_image(repository, digest).await.ok()?;
+    let decision = check_image(&control.gates, repository, digest).await.ok()?;
     Some(decision.is_some_and(|decision| !decision.is_allowed()))
 }
 

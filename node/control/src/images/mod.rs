@@ -17,28 +17,29 @@ pub(crate) mod trashed;
 use std::collections::BTreeSet;
 
 use crate::names::named_tag;
+use auth::actor::{AccessError, Actor};
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, Whole, whole};
 use macros::boxed;
-use node_core::images::{self, ImageError, Purpose};
-use node_core::images::{CompleteImage, Completion};
+use node_core::images::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags};
+use node_core::images::{self, CompleteImage, Completion, ImageError, Purpose};
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::replication::ReplicatedChanges;
 use proto::settings::Scenario;
+use runtime::telemetry::log::error_chain;
+use store::arrival::{make_whole, missing_parts};
+use store::image_deletion::{DeletionRefusal, ImageDeletion};
+use store::pull::find_manifest;
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{parse_image_name, parse_image_reference};
 use crate::{Control, Error, Result, replication};
 use cluster_core::command::removal::Removal;
 use cluster_core::record::Cause;
-use node_core::auth::actor::{AccessError, Actor};
-use node_core::registry::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags};
-use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
-use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 use proto::image_manifests::is_own_tag;
 
@@ -103,18 +104,18 @@ async fn copy_image(
     (to, tags): (&RepositoryId, &[Tag]),
     purpose: Purpose,
 ) -> Result<(Digest, BTreeSet<Digest>)> {
-    let registry = &control.registry;
+    let images = &control.images;
     // Within a repository, a copy only adds a tag.
     let completion = if from == to { Completion::Stored } else { Completion::For(actor) };
     let mut reads = 1..MAX_READS;
     let (digest, _leases, complete) = loop {
-        let digest = images::read_here(registry, actor, from, reference, purpose).await?.manifest.digest;
+        let digest = images::read_here(images, actor, from, reference, purpose).await?.manifest.digest;
         let leases = if from == to {
-            images::complete_cached(registry, actor, from, &[digest]).await?
+            images::complete_cached(images.upstreams(), actor, from, &[digest]).await?
         } else {
             Vec::new()
         };
-        match images::complete(registry, from, digest, completion).await {
+        match images::complete(images.upstreams(), from, digest, completion).await {
             Err(ImageError::NotFound) if reads.next().is_some() => {}
             complete => break (digest, leases, complete?),
         }
@@ -132,7 +133,7 @@ async fn copy_image(
     let (scenario, immutable_tags) = (Scenario::CreateOnPush, ImmutableTags::RefuseImage);
     let kind = if purpose == Purpose::Move { CopyKind::Move } else { CopyKind::Promotion };
     let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by: actor.author() };
-    match registry.copy_image(copy, None).await? {
+    match node_core::images::copy::copy_image(images.upstreams(), copy, None).await? {
         Ok(()) => Ok((digest, if from == to { BTreeSet::new() } else { left_out })),
         Err(ImageCopyError::NotFound) => Err(ImageError::NotFound.into()),
         Err(refusal) => Err(Error::Conflict(error_chain(&refusal))),
@@ -203,10 +204,10 @@ async fn moved_image(
         ));
     }
     let target = tag.map_or_else(|| source.clone(), |tag| Reference::Tag(tag.clone()));
-    let Some(there) = control.registry.find_manifest(to, &target).await? else { return Ok(None) };
+    let Some(there) = find_manifest(&control.store, to, &target).await? else { return Ok(None) };
     let moved = match source {
         Reference::Digest(digest) => Some(*digest),
-        Reference::Tag(tag) => tag_restore::previous_image(&control.registry, from, tag).await?,
+        Reference::Tag(tag) => tag_restore::previous_image(&control.store, from, tag).await?,
     };
     Ok(moved.filter(|moved| *moved == there.digest))
 }
@@ -226,7 +227,7 @@ async fn remove_source(
     for _ in 0..MAX_ATTEMPTS {
         let reader = control.metadata.read().await?;
         let planned = tokio::task::block_in_place(|| {
-            ImageDeletion::plan(&reader, repository, image, (Cause::User, Removal::Trash))
+            ImageDeletion::plan(&reader, repository, image, Cause::User, Removal::Trash)
         })?;
         drop(reader);
         let planned = match planned {
@@ -288,17 +289,18 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
         Some(days) => Some(state::log_time(&control.metadata.read_local()?)? + u64::from(days) * DAY_MS),
     };
     let target = digest.map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"));
-    let (registry, protected) = (&control.registry, digest.filter(|_| until_ms.is_some()));
+    let (upstreams, protected) = (&control.upstreams, digest.filter(|_| until_ms.is_some()));
     control.refuse_on_edge()?;
-    let _leases = images::complete_cached(registry, actor, &repository, protected.as_slice()).await?;
+    let _leases = images::complete_cached(upstreams, actor, &repository, protected.as_slice()).await?;
     let command = ImageCommand::Protect { repository: repository.clone(), digest, until_ms };
     control.change_image(actor, command).await?.map_err(|_| UNEXPECTED_RESPONSE)?;
     let mut missing_platforms = Vec::new();
     if let Some(digest) = protected {
         // What cannot be brought back is reported as missing.
-        _ = registry.make_whole(&repository, digest, &actor.author()).await?;
-        missing_platforms
-            .extend(registry.missing_parts(&repository, &digest).await?.iter().map(ToString::to_string));
+        _ = make_whole(upstreams.store(), &repository, digest, &actor.author()).await?;
+        missing_platforms.extend(
+            missing_parts(upstreams.store(), &repository, &digest).await?.iter().map(ToString::to_string),
+        );
     }
     Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX), missing_platforms })
 }

@@ -1,5 +1,6 @@
 //! Lists images as they are stored, oldest first, with every manifest as an image of its own. ECR's API shows them so.
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
@@ -7,13 +8,12 @@ use cluster_core::record::{ScanRecord, StorageClass};
 use cluster_core::state;
 pub use cluster_core::state::image::{Image, ImageCursor, ImageEntry, NameCursor};
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use node_core::images::{self, Answer, ReferrerList, ReferrerQuery, Route};
-use node_core::registry::ReferrerRow;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::name::Tag;
 use proto::scanning::Frequency;
+use store::ReferrerRow;
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{read_repository, resolve};
@@ -214,7 +214,7 @@ pub async fn referrers(
     let query =
         ReferrerQuery { subject, artifact_type: only, after, wants_newest: false, route: Route::Here };
     let Answer::Here(ReferrerList { rows, mut next, .. }) =
-        images::referrers(&control.registry, actor, repository, query).await?
+        images::referrers(&control.upstreams, actor, repository, query).await?
     else {
         return Err(UNEXPECTED_RESPONSE);
     };

@@ -1,30 +1,28 @@
 //! Moves tags back to earlier images. This is possible as long as the cluster keeps the event of the move.
 
 use cluster::StateReader;
+use cluster_core::command::image::Provenance;
 use cluster_core::command::{Author, Condition};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::Change;
+use cluster_core::record::{Change, EventRecord, Source};
 use cluster_core::state::{self, StateResult};
 use node_core::images;
-use node_core::registry::PutSource;
 use proto::digest::Digest;
 use proto::name::Tag;
+use store::{
+    ManifestPut, ManifestRefusal, PutSource, RefusableResult, RegistryResult as Result, Store, StoredManifest,
+};
+use upstream::Upstreams;
 
 use super::trashed::{RestoreError, restore, tags_in_trash};
-use cluster_core::command::image::Provenance;
-use cluster_core::record::{EventRecord, Source};
-use node_core::registry::Registry;
-use node_core::registry::StoredManifest;
-use node_core::registry::{ManifestPut, ManifestRefusal};
-use node_core::registry::{RefusableResult, RegistryResult as Result};
 
 /// Returns the image to which a tag pointed before its last change, such as its deletion.
 pub(crate) async fn previous_image(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     tag: &Tag,
 ) -> Result<Option<Digest>> {
-    let reader = registry.metadata.read().await?;
+    let reader = store.metadata().read().await?;
     Ok(tokio::task::block_in_place(|| find_previous_image(&reader, repository, tag))?)
 }
 
@@ -34,7 +32,7 @@ pub(crate) async fn previous_image(
 ///
 /// Nothing changes if the tag's current image does not meet `condition`.
 pub(crate) async fn restore_tag(
-    registry: &Registry,
+    upstreams: &Upstreams,
     repository: &RepositoryId,
     tag: &Tag,
     to: Option<Digest>,
@@ -43,7 +41,7 @@ pub(crate) async fn restore_tag(
     by: &Author,
 ) -> RefusableResult<Digest, RestoreError> {
     let (before, now) = {
-        let reader = registry.metadata.read().await?;
+        let reader = upstreams.store().metadata().read().await?;
         let before = match to {
             Some(to) => Some(to),
             None => tokio::task::block_in_place(|| find_previous_image(&reader, repository, tag))?,
@@ -54,18 +52,19 @@ pub(crate) async fn restore_tag(
         return Ok(Err(RestoreError::Refused(ManifestRefusal::ConditionFailed(now))));
     }
     let Some(digest) = before else { return Ok(Err(RestoreError::NotFound)) };
-    if state::manifest::manifest(&registry.metadata.read().await?, repository, &digest)?.is_none() {
-        let owner = super::trashed::whole_image_in_trash(registry, repository, digest).await?;
-        let (image, only_tag) = if may_set(&tags_in_trash(registry, repository, &owner).await?) {
+    if state::manifest::manifest(&upstreams.store().metadata().read().await?, repository, &digest)?.is_none()
+    {
+        let owner = super::trashed::whole_image_in_trash(upstreams.store(), repository, digest).await?;
+        let (image, only_tag) = if may_set(&tags_in_trash(upstreams.store(), repository, &owner).await?) {
             (owner, None)
         } else {
             (digest, Some(tag))
         };
-        if let Err(refusal) = restore(registry, repository, &image, only_tag, by).await? {
+        if let Err(refusal) = restore(upstreams.store(), repository, &image, only_tag, by).await? {
             return Ok(Err(refusal));
         }
     }
-    let stored = StoredManifest::read(&registry.metadata.read().await?, repository, &digest)?;
+    let stored = StoredManifest::read(&upstreams.store().metadata().read().await?, repository, &digest)?;
     let Some(stored) = stored else { return Ok(Err(RestoreError::NotFound)) };
     let manifest = stored.parse()?;
     // A newer push must not be undone. The restored image may already have its tag back.
@@ -73,14 +72,14 @@ pub(crate) async fn restore_tag(
         Some(now) => Condition::IfMatch(vec![now, digest]),
         None => Condition::IfNoneMatchAny,
     };
-    let is_back = state::tag::tag(&registry.metadata.read().await?, repository, tag)?;
+    let is_back = state::tag::tag(&upstreams.store().metadata().read().await?, repository, tag)?;
     if is_back.is_some_and(|record| record.digest == digest) {
         return Ok(Ok(digest));
     }
     let (content, tags, by) = (stored.content, vec![tag.clone()], by.clone());
     let put = ManifestPut { digest, content, manifest, tags, condition: Some(condition), by };
     let former = if now.is_none() {
-        former_source(&registry.metadata.read_local()?, repository, tag, digest)?
+        former_source(&upstreams.store().metadata().read_local()?, repository, tag, digest)?
     } else {
         None
     };
@@ -89,7 +88,7 @@ pub(crate) async fn restore_tag(
         cache @ Source::Cache(_) => PutSource::Upstream(cache),
         _ => PutSource::Copy(&provenance),
     };
-    Ok(images::put(registry, repository, put, source).await?.map(|()| digest).map_err(RestoreError::Refused))
+    Ok(images::put(upstreams, repository, put, source).await?.map(|()| digest).map_err(RestoreError::Refused))
 }
 
 /// Returns the image to which the tag pointed before its last change.

@@ -1,24 +1,25 @@
 //! Lists deleted images, and restores them. The repository's policies decide who may do this.
 
-use super::tag_restore;
-use super::trashed;
-use super::trashed::RestoreError;
+use auth::actor::Actor;
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Source;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use node_core::images;
-use node_core::registry::ManifestRefusal;
-use node_core::telemetry::log::error_chain;
 use proto::admin::lifecycle::{RestoreRequest, Restored, Trash, TrashedImage};
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::name::Tag;
+use runtime::telemetry::log::error_chain;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use store::ManifestRefusal;
+use store::arrival::missing_parts;
+use upstream::upstream_of_image;
 
+use super::trashed::RestoreError;
+use super::{tag_restore, trashed};
 use crate::names::tag_names;
 use crate::{Control, Error, Result};
 
@@ -72,11 +73,11 @@ pub(crate) async fn restore_image(
         request.digest.map(|text| text.parse()).transpose().map_err(Error::invalid)?;
     let restored = match (digest, &request.tag) {
         (Some(digest), None) => {
-            let digest = trashed::whole_image_in_trash(&control.registry, &repository, digest).await?;
-            let tags = trashed::tags_in_trash(&control.registry, &repository, &digest).await?;
+            let digest = trashed::whole_image_in_trash(&control.store, &repository, digest).await?;
+            let tags = trashed::tags_in_trash(&control.store, &repository, &digest).await?;
             actor.require_on_image(Ecr::PutImage, &repository, &tags)?;
             control.refuse_on_edge()?;
-            let tags = trashed::restore(&control.registry, &repository, &digest, None, author).await;
+            let tags = trashed::restore(&control.store, &repository, &digest, None, author).await;
             tags.map(|tags| tags.map(|tags| (digest, tag_names(&tags))))
         }
         (to, Some(tag)) => {
@@ -85,7 +86,7 @@ pub(crate) async fn restore_image(
             control.refuse_on_edge()?;
             let may_set = |tags: &[Tag]| actor.require_each_tag(Ecr::PutImage, &repository, tags).is_ok();
             let digest = tag_restore::restore_tag(
-                &control.registry,
+                &control.upstreams,
                 &repository,
                 &tag,
                 to,
@@ -129,14 +130,14 @@ async fn missing_platforms(
     repository: &RepositoryId,
     digest: Digest,
 ) -> Result<Vec<Digest>> {
-    let registry = &control.registry;
+    let upstreams = &control.upstreams;
     let tags = state::image::tag_sources(&control.metadata.read().await?, repository, &digest)?;
     // For its own tags, upstream is asked when a client pulls a platform.
     let follows_upstream = tags.iter().all(|(_, source)| *source != Source::Push);
-    if follows_upstream && registry.upstream_of_image(repository, &digest)?.is_some() {
+    if follows_upstream && upstream_of_image(upstreams.store(), repository, &digest)?.is_some() {
         return Ok(Vec::new());
     }
     // The tag has moved already, so a failure is reported as missing platforms.
-    drop(images::complete_cached(registry, actor, repository, &[digest]).await);
-    Ok(registry.missing_parts(repository, &digest).await?)
+    drop(images::complete_cached(upstreams, actor, repository, &[digest]).await);
+    Ok(missing_parts(upstreams.store(), repository, &digest).await?)
 }

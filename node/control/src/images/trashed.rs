@@ -3,18 +3,16 @@
 use cluster::{ReadError, StorageError};
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
-use cluster_core::state::image::{deletable_trash, trashed_owner, trashed_whole};
+use cluster_core::state::image::{KeepReason, deletable_trash, trashed_owner, trashed_whole};
 use cluster_core::state::{self, StateError};
 use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
 use proto::name::Tag;
+use store::image_deletion::DeletionRefusal;
+use store::push::restore_manifest;
+use store::{ManifestRefusal, RefusableResult, RegistryResult as Result, Store};
 
 use crate::freed_space::{FreedSpace, Scope};
-use cluster_core::state::image::KeepReason;
-use node_core::registry::ManifestRefusal;
-use node_core::registry::Registry;
-use node_core::registry::image_deletion::DeletionRefusal;
-use node_core::registry::{RefusableResult, RegistryResult as Result};
 
 pub(crate) enum RestoreError {
     /// The image is not in the trash.
@@ -30,14 +28,14 @@ pub(crate) enum RestoreError {
 /// First it restores everything in the trash that belongs to the image. Lifecycle policies count the days of all
 /// restored manifests from now. After a crash, some manifests may still be in the trash; a repeated call continues.
 pub(crate) async fn restore(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     digest: &Digest,
     only_tag: Option<&Tag>,
     by: &Author,
 ) -> RefusableResult<Vec<Tag>, RestoreError> {
     let order = {
-        let reader = registry.metadata.read().await?;
+        let reader = store.metadata().read().await?;
         match tokio::task::block_in_place(|| trashed_whole(&reader, repository, digest))? {
             Ok(order) => order,
             Err(refusal) => return Ok(Err(RestoreError::TooMany(refusal))),
@@ -45,7 +43,7 @@ pub(crate) async fn restore(
     };
     let mut tags = Vec::new();
     for one in &order {
-        match registry.restore_manifest(repository, one, only_tag.map(std::slice::from_ref), by).await? {
+        match restore_manifest(store, repository, one, only_tag.map(std::slice::from_ref), by).await? {
             Ok(Some(own)) if one == digest => tags = own,
             Ok(None) if one == digest => return Ok(Err(RestoreError::NotFound)),
             Ok(_) => {}
@@ -58,21 +56,21 @@ pub(crate) async fn restore(
 /// Returns the image in the trash of which a manifest there is a platform or an attachment. Returns the manifest
 /// itself if there is none, or if it has a tag of its own.
 pub(crate) async fn whole_image_in_trash(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     digest: Digest,
 ) -> Result<Digest> {
-    let reader = registry.metadata.read().await?;
+    let reader = store.metadata().read().await?;
     Ok(tokio::task::block_in_place(|| trashed_owner(&reader, repository, digest))?)
 }
 
 /// Returns the tags that [`restore`] may restore.
 pub(crate) async fn tags_in_trash(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<Vec<Tag>, ReadError> {
-    let reader = registry.metadata.read().await?;
+    let reader = store.metadata().read().await?;
     let tags = || {
         let mut tags = Vec::new();
         for image in trashed_whole(&reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]) {
@@ -86,14 +84,14 @@ pub(crate) async fn tags_in_trash(
 
 /// Plans the permanent deletion of an image in the trash, with the images that [`restore`] would restore
 /// with it, except the platforms of other indexes there. If these are too many, they stay until they expire. Returns
-/// the digests for [`Registry::drop_trashed`].
+/// the digests for [`store::image_deletion::drop_trashed`].
 pub(crate) async fn plan_emptying_trash(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     digest: &Digest,
     scope: Scope,
 ) -> RefusableResult<(Vec<Digest>, FreedSpace), DeletionRefusal> {
-    let reader = registry.metadata.read().await?;
+    let reader = store.metadata().read().await?;
     Ok(tokio::task::block_in_place(|| {
         let images = match deletable_trash(&reader, repository, digest)? {
             Ok(images) if images.is_empty() => return Ok(Err(DeletionRefusal::NotFound)),

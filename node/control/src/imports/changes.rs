@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::credential::StoredCredential;
 use proto::admin::imports::{ImportInfo, NewImport};
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::identity::RegistryId;
 use proto::import::Import;
+use store::credential::StoredCredential;
+use upstream::assignment::drop_outdated_pending_tags;
 
 use super::source::Source;
 use super::{NOT_FOUND, authorize, connect, describe, request_pass, time_before_pass};
@@ -103,7 +104,7 @@ async fn store(
     let notes = unmatched_filters(&source).await;
     let now_ms = time_before_pass(control).await?;
     let mut difference = edit.store(settings.clone()).await?.difference;
-    control.registry.drop_outdated_pending_tags().await?;
+    drop_outdated_pending_tags(&control.store).await?;
     difference.notes = notes;
     difference.changes.extend(of_login.changes);
     difference.needs_confirmation |= of_login.needs_confirmation;

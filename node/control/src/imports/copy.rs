@@ -7,17 +7,13 @@ use std::num::NonZeroUsize;
 
 use cluster_core::command::Command;
 use cluster_core::command::image::{ImageCommand, Pull};
-use cluster_core::record::RegistryDocument;
-use cluster_core::record::StorageClass;
+use cluster_core::record::{RegistryDocument, StorageClass};
 use cluster_core::state;
 use cluster_core::state::import::{TagPlan, is_wanted};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;
 use node_core::images;
-use node_core::registry::PutSource;
-use node_core::registry::configuration::configuration_of;
-use node_core::registry::{ManifestPut, ManifestRefusal};
 use outgoing::source::SourceImage;
 use parking_lot::Mutex;
 use proto::admin::imports::PassCounts;
@@ -25,10 +21,15 @@ use proto::digest::Digest;
 use proto::image_manifests::entries;
 use proto::import::{LastPull, SourceTimes, author_name, parse_time};
 use proto::manifest::{Descriptor, Manifest};
-use proto::name::Reference;
-use proto::name::{RepositoryName, Tag};
+use proto::name::{Reference, RepositoryName, Tag};
 use serde_json::Value;
+use store::configuration::configuration_of;
+use store::mount::mount_blob;
+use store::recall::refuse_recalled_manifest;
+use store::{ManifestPut, ManifestRefusal, PutSource};
 use tokio::sync::Semaphore;
+use upstream::ensure_repository_for;
+use upstream::layer::fetch_layer;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Failure, MAX_MANIFESTS, SourceRepository, with_pauses};
@@ -174,7 +175,8 @@ impl<'a> RepositoryCopy<'a> {
     fn refuse_recalled(&self, parts: &[Part]) -> ImportResult<()> {
         let SourceRepository { source, id, .. } = self.repository;
         for Part { digest, manifest, .. } in parts {
-            if let Some(recalled) = source.registry.refuse_recalled_manifest(id, digest, manifest)? {
+            if let Some(recalled) = refuse_recalled_manifest(source.upstreams.store(), id, digest, manifest)?
+            {
                 return Err(ManifestRefusal::Recalled(recalled).into());
             }
         }
@@ -196,7 +198,8 @@ impl<'a> RepositoryCopy<'a> {
     }
 
     fn unused_tags(&self, tags: Vec<Tag>) -> ImportResult<Vec<Tag>> {
-        let (reader, mut unused) = (self.repository.source.registry.metadata.read_local()?, Vec::new());
+        let (reader, mut unused) =
+            (self.repository.source.upstreams.store().metadata().read_local()?, Vec::new());
         for tag in tags {
             if state::tag::tag(&reader, &self.repository.id, &tag)?.is_none() {
                 unused.push(tag);
@@ -208,7 +211,7 @@ impl<'a> RepositoryCopy<'a> {
     /// Lets the tags return that a lifecycle rule has deleted with another image.
     async fn forget_expired_tags(&self, image: &SourceImage) -> ImportResult<()> {
         let SourceRepository { source, id, records, .. } = self.repository;
-        let metadata = &source.registry.metadata;
+        let metadata = &source.upstreams.store().metadata();
         for tag in &image.tags {
             let updates =
                 ExpiredTags { reader: &metadata.read_local()?, id, records }.updates(tag, image.digest)?;
@@ -223,12 +226,17 @@ impl<'a> RepositoryCopy<'a> {
     async fn forget_deleted_tags(&self, attachment: &SourceImage) -> ImportResult<()> {
         let SourceRepository { source, id, records, .. } = self.repository;
         for tag in &attachment.tags {
-            let plan = records.plan_tag(&source.registry.metadata.read_local()?, tag, attachment.digest)?;
+            let plan = records.plan_tag(
+                &source.upstreams.store().metadata().read_local()?,
+                tag,
+                attachment.digest,
+            )?;
             if plan == TagPlan::DeletedHere {
                 let record = records.id(&Reference::Tag(tag.clone()));
                 source
-                    .registry
-                    .metadata
+                    .upstreams
+                    .store()
+                    .metadata()
                     .propose(crate::records::deletion(&id.registry, RegistryDocument::Imported, record))
                     .await?;
             }
@@ -239,7 +247,7 @@ impl<'a> RepositoryCopy<'a> {
     /// Returns the tags to move, and whether the image is missing here. `None`: it stays deleted.
     fn plan(&self, image: &SourceImage, nesting: Nesting) -> ImportResult<Option<(Vec<Tag>, bool)>> {
         let SourceRepository { source, id, records, .. } = self.repository;
-        let reader = source.registry.metadata.read_local()?;
+        let reader = source.upstreams.store().metadata().read_local()?;
         let plans = image.tags.iter().map(|tag| records.plan_tag(&reader, tag, image.digest));
         let plans: Vec<TagPlan> = plans.collect::<Result<_, _>>()?;
         let exists = state::manifest::manifest(&reader, id, &image.digest)?.is_some();
@@ -319,16 +327,15 @@ impl<'a> RepositoryCopy<'a> {
 
     async fn copy_blob(&self, blob: &Descriptor) -> ImportResult<()> {
         let (SourceRepository { source, id, upstream, .. }, digest) = (self.repository, blob.digest);
-        let registry = source.registry;
-        if state::blob::link(&registry.metadata.read_local()?, id, &digest)?.is_some() {
+        let upstreams = source.upstreams;
+        if state::blob::link(&upstreams.store().metadata().read_local()?, id, &digest)?.is_some() {
             return Ok(());
         }
         let holder = self.seen_blobs.0.lock().get(&digest).cloned();
         let author = author_name(&upstream.url).into();
-        if !registry.mount_blob(id, digest, Vec::from_iter(holder), &author).await? {
+        if !mount_blob(upstreams.store(), id, digest, Vec::from_iter(holder), &author).await? {
             let is_first = self.downloads.lock().insert(digest);
-            let fetched =
-                with_pauses(|| registry.upstreams.fetch_layer(registry, id, upstream, digest)).await;
+            let fetched = with_pauses(|| fetch_layer(upstreams, id, upstream, digest)).await;
             if is_first {
                 self.downloads.lock().remove(&digest);
             }
@@ -350,7 +357,8 @@ impl<'a> RepositoryCopy<'a> {
     async fn times(&self, listed: SourceTimes, parts: &[Part]) -> ImportResult<SourceTimes> {
         let (SourceRepository { source, id, .. }, mut pushed_ms) = (self.repository, listed.pushed_ms);
         if let (None, Some(root)) = (pushed_ms, parts.last()) {
-            let stored = state::image::image(&source.registry.metadata.read_local()?, id, &root.digest)?;
+            let stored =
+                state::image::image(&source.upstreams.store().metadata().read_local()?, id, &root.digest)?;
             pushed_ms = stored
                 .filter(|image| !image.state.is_undated && !image.state.is_evictable())
                 .map(|image| image.manifest.pushed_ms);
@@ -368,8 +376,12 @@ impl<'a> RepositoryCopy<'a> {
         let Some(digest) = configuration_of(manifest) else {
             return parse_time(manifest.annotations.get(CREATED_ANNOTATION)?);
         };
-        let configuration =
-            self.repository.source.registry.configuration(&self.repository.id, digest).await?;
+        let configuration = store::configuration::configuration(
+            self.repository.source.upstreams.store(),
+            &self.repository.id,
+            digest,
+        )
+        .await?;
         parse_time(serde_json::from_slice::<Value>(&configuration).ok()?["created"].as_str()?)
     }
 
@@ -379,7 +391,7 @@ impl<'a> RepositoryCopy<'a> {
         if tags.is_empty() && self.is_stored(part, times)? {
             return Ok(());
         }
-        source.registry.ensure_repository_for(id, upstream).await?;
+        ensure_repository_for(source.upstreams.store(), id, upstream).await?;
         let mut refused = None;
         loop {
             let put = ManifestPut {
@@ -390,7 +402,7 @@ impl<'a> RepositoryCopy<'a> {
                 condition: None,
                 by: author_name(&upstream.url).into(),
             };
-            match images::put(source.registry, id, put, PutSource::Import { name: &source.name, times })
+            match images::put(source.upstreams, id, put, PutSource::Import { name: &source.name, times })
                 .await?
             {
                 Ok(()) => break,
@@ -409,7 +421,7 @@ impl<'a> RepositoryCopy<'a> {
     /// Whether a manifest is here with its blobs, its time and the record of its import.
     fn is_stored(&self, part: &Part, times: SourceTimes) -> ImportResult<bool> {
         let SourceRepository { source, id, records, .. } = self.repository;
-        let reader = source.registry.metadata.read_local()?;
+        let reader = source.upstreams.store().metadata().read_local()?;
         let Some(image) = state::image::image(&reader, id, &part.digest)? else { return Ok(false) };
         let lacks_time = image.state.is_evictable() || (image.state.is_undated && times.pushed_ms.is_some());
         let has_blobs = part
@@ -427,7 +439,7 @@ impl<'a> RepositoryCopy<'a> {
         let SourceRepository { source, id, records, .. } = self.repository;
         let LastPull::At(at_ms) = image.times.last_pull else { return Ok(()) };
         let is_new = {
-            let reader = source.registry.metadata.read_local()?;
+            let reader = source.upstreams.store().metadata().read_local()?;
             let stored = state::image::image(&reader, id, &image.digest)?;
             let imported_ms = records.imported_ms(&reader, image.digest)?;
             stored.zip(imported_ms).is_some_and(|(stored, imported_ms)| {
@@ -436,7 +448,12 @@ impl<'a> RepositoryCopy<'a> {
         };
         if is_new {
             let pull = Pull { repository: id.clone(), digest: image.digest, at_ms };
-            source.registry.metadata.propose(Command::from(ImageCommand::RecordPulls(vec![pull]))).await?;
+            source
+                .upstreams
+                .store()
+                .metadata()
+                .propose(Command::from(ImageCommand::RecordPulls(vec![pull])))
+                .await?;
         }
         Ok(())
     }

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use cluster::StateReader;
 use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RegistryDocument;
-use cluster_core::record::{Cause, Source};
+use cluster_core::record::{Cause, RegistryDocument, Source};
 use cluster_core::state;
-use node_core::registry::image_deletion::ImageDeletion;
 use proto::digest::Digest;
 use proto::import::author_name;
 use proto::name::{Reference, Tag};
+use store::image_deletion::{ImageDeletion, delete_planned};
 
 use super::error::ImportResult;
 use super::source::SourceRepository;
@@ -28,8 +27,8 @@ pub(super) async fn follow_deletions(
         return Ok(0);
     }
     let SourceRepository { source, id, upstream, records, .. } = repository;
-    let (metadata, author) = (&source.registry.metadata, author_name(&upstream.url).into());
-    let (how, mut deleted) = ((Cause::Upstream(Source::of_upstream(upstream)), Removal::Trash), 0);
+    let (metadata, author) = (&source.upstreams.store().metadata(), author_name(&upstream.url).into());
+    let (cause, mut deleted) = (Cause::Upstream(Source::of_upstream(upstream)), 0);
     let imported = records.tags(&metadata.read_local()?)?;
     for tag in imported.into_iter().filter(|tag| !listed.contains(tag)) {
         let stays_deleted = ExpiredTags { reader: &metadata.read_local()?, id, records }
@@ -55,7 +54,7 @@ pub(super) async fn follow_deletions(
                 known if known.here.is_none() => None,
                 known if !known.follows_source() => continue,
                 _ => match tokio::task::block_in_place(|| {
-                    ImageDeletion::plan(&reader, id, &reference, how.clone())
+                    ImageDeletion::plan(&reader, id, &reference, cause.clone(), Removal::Trash)
                 })? {
                     Ok(planned) => Some(planned),
                     // For example a protected image. A later pass tries again.
@@ -64,7 +63,7 @@ pub(super) async fn follow_deletions(
             }
         };
         if let Some(planned) = planned {
-            if source.registry.delete_planned(planned, &author).await?.is_err() {
+            if delete_planned(source.upstreams.store(), planned, &author).await?.is_err() {
                 continue;
             }
             tracing::info!(repository = %id, %tag, import = %source.name, "deleted a tag that the source no longer has");

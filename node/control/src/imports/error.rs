@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
-use node_core::registry::upstream::{Pause, PauseReason, UpstreamError, advice};
-use node_core::registry::{ManifestRefusal, RegistryError};
-use node_core::telemetry::log::error_chain;
 use outgoing::RemoteError;
 use proto::digest::Digest;
 use proto::manifest::ManifestError;
+use runtime::telemetry::log::error_chain;
+use store::{ManifestRefusal, RegistryError};
+use upstream::{Pause, PauseReason, UpstreamError, advice};
 
 pub(super) type ImportResult<T> = Result<T, ImportError>;
 

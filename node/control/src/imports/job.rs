@@ -13,15 +13,15 @@ use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::complete_id;
 use futures::{StreamExt as _, TryStreamExt as _};
-use node_core::registry::upstream::import_settings;
-use node_core::registry::{Registry, RegistryError};
 use outgoing::source::SourceImage;
 use proto::admin::imports::{Pass, PassCounts, Remark};
 use proto::identity::RegistryId;
 use proto::import::Import;
 use proto::name::{Reference, Tag};
 use proto::settings::DocumentId;
+use store::RegistryError;
 use tokio::sync::{RwLock, Semaphore};
+use upstream::{Upstreams, import_settings};
 
 use super::copy::{RepositoryCopy, SeenBlobs};
 use super::deletion::follow_deletions;
@@ -37,19 +37,20 @@ const MAX_LIMITED_IMAGES: usize = 2;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(
-    registry: &Registry,
+    upstreams: &Upstreams,
     id: (&RegistryId, &DocumentId),
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let Some((settings, settings_index)) = read_settings(&registry.metadata.read().await?, id)? else {
+    let Some((settings, settings_index)) = read_settings(&upstreams.store().metadata().read().await?, id)?
+    else {
         return Ok(JobResult::complete("there is no such import"));
     };
     let has_login = settings.credential.is_some();
     let permits = Semaphore::new(if settings.rate == 0 { MAX_CONCURRENT_IMAGES } else { MAX_LIMITED_IMAGES });
     let pass = async {
-        let source = &Source::open(registry, id, settings).await?;
-        let status = Status { metadata: &registry.metadata, registry: id.0, name: id.1 };
+        let source = &Source::open(upstreams, id, settings).await?;
+        let status = Status { metadata: upstreams.store().metadata(), registry: id.0, name: id.1 };
         let manifest_permits =
             Semaphore::new(if source.may_limit_pulls().await { 1 } else { MAX_CONCURRENT_IMAGES });
         let (copying, seen_blobs, listed) = Default::default();
@@ -178,7 +179,7 @@ impl PassRun<'_> {
         pass.counts.refused += closed;
         self.source.kept_manifests().remove_all().await?;
         self.status.mark(complete_id(self.status.name)).await?;
-        pass.ended_ms = Some(self.source.registry.clock.now_ms());
+        pass.ended_ms = Some(self.source.upstreams.store().clock().now_ms());
         let counts = pass.counts;
         self.status.store_progress(&Progress { pass: None, last_pass: Some(pass), ..progress }).await?;
         Ok(counts)

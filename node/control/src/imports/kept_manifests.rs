@@ -8,11 +8,11 @@ use cluster_core::command::repository::MAX_DOCUMENT_BYTES;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use cluster_core::state::import::record_id;
-use node_core::registry::RegistryResult as Result;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::manifest::Manifest;
 use proto::settings::DocumentId;
+use store::RegistryResult as Result;
 
 use crate::records;
 

@@ -1,7 +1,7 @@
 //! Imports: they copy the images of another registry into this one, as a move or as a mirror (`proto::import`).
 //!
 //! This file has the operations. `job` makes the passes. The data plane serves images that are not copied yet
-//! (`node_core::registry::upstream`).
+//! (the crate `upstream`).
 
 pub mod changes;
 mod copy;
@@ -19,16 +19,13 @@ mod verification;
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::credential::StoredCredential;
-use node_core::registry::upstream::Server;
-use node_core::telemetry::log::error_chain;
 use proto::admin::imports::{
     ImportInfo, ImportPreview, Imports, NewImport, PageRequest, PolicyImport, PolicyReport, RefusedImages,
     Verification,
@@ -39,6 +36,10 @@ use proto::identity::RegistryId;
 use proto::import::Import;
 use proto::settings::DocumentId;
 use proto::upstream::upstream_url;
+use runtime::telemetry::log::error_chain;
+use store::cache_rule::is_of_cache;
+use store::credential::StoredCredential;
+use upstream::Server;
 
 use crate::documents::{Document, Fields, Format, field, stored_as_json};
 use crate::integrations::{FILTER_FIELDS, RegistryQuery, check_credential, check_registry, parse_name};
@@ -149,7 +150,7 @@ async fn connect<'a>(
     check_registry(&settings.url)?;
     settings.check().map_err(Error::invalid)?;
     let inside = control.repository(None, &settings.with_prefix("image"))?.name;
-    if control.registry.is_of_cache(&RepositoryId { registry: registry.clone(), name: inside })? {
+    if is_of_cache(&control.store, &RepositoryId { registry: registry.clone(), name: inside })? {
         return Err(Error::conflict(
             "a cache has these names: remove it with `shoal cache remove`, or choose another --prefix",
         ));
@@ -162,17 +163,17 @@ async fn connect<'a>(
                 settings.credential.as_deref(),
                 &settings.url,
             )?;
-            (control.registry.upstreams.source(&control.registry, registry, &settings).await, None)
+            (upstream::server::source(&control.upstreams, registry, &settings).await, None)
         }
         Some(login) => {
             let name = own_credential(&name);
             let sealed = credentials::seal_login(control, registry, (&name, &settings.url), &login).await?;
             settings.credential = Some(name);
-            (Server::of_import(&control.registry, &settings, Some(login)).await, Some(sealed))
+            (Server::of_import(&control.store, &settings, Some(login)).await, Some(sealed))
         }
     };
     let has_login = settings.credential.is_some();
-    let connect = async { Source::connect(&control.registry, (registry, &name), settings, server?).await };
+    let connect = async { Source::connect(&control.upstreams, (registry, &name), settings, server?).await };
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect).await;
     let connected = connected.map_err(|_| {
         Error::conflict("the source does not answer in time, or limits requests: try again later")
@@ -255,7 +256,7 @@ async fn open<'a>(
     let failed = |error: ImportError| Error::Conflict(error.reason(has_login));
     // A comparison is no use of the images of the source.
     let settings = Import { is_no_use: true, ..settings };
-    Source::open(&control.registry, (&registry, &name), settings).await.map_err(failed)
+    Source::open(&control.upstreams, (&registry, &name), settings).await.map_err(failed)
 }
 
 #[boxed]

@@ -8,12 +8,12 @@ use futures::StreamExt as _;
 use outgoing::source::SourceImage;
 use proto::admin::imports::{ImportPreview, Remark, RepositoryPreview};
 use proto::digest::Digest;
+use proto::image_manifests::{Entries, entries};
 use proto::settings::Quota;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository, with_pauses};
 use crate::repository_pages::RepositoryPage;
-use proto::image_manifests::{Entries, entries};
 
 const UNMEASURED_NOTE: &str =
     "the sizes of new images are left out: the source may count each manifest as a pull";
@@ -44,7 +44,7 @@ pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> Impor
         }
     }
     refused.sort();
-    let (reader, registry) = (source.registry.metadata.read_local()?, &source.registry_id);
+    let (reader, registry) = (source.upstreams.store().metadata().read_local()?, &source.registry_id);
     let free = |quota, used: u64| {
         let limit = state::quota::limit(&reader, registry, quota)?;
         ImportResult::Ok((limit != Quota::UNLIMITED).then(|| limit.saturating_sub(used)))
@@ -74,7 +74,11 @@ async fn measure(
     let (SourceRepository { source, id, .. }, count) = (repository, images.len() as u64);
     refused.extend(failures.into_iter().map(|failure| failure.remark).chain(repository.closed_lists()));
     let limit = |quota| {
-        ImportResult::Ok(state::quota::repository_limit(&source.registry.metadata.read_local()?, id, quota)?)
+        ImportResult::Ok(state::quota::repository_limit(
+            &source.upstreams.store().metadata().read_local()?,
+            id,
+            quota,
+        )?)
     };
     let (mut sizes, mut unmeasured, layer_limit) = (BTreeMap::new(), 0, limit(Quota::LayerBytes)?);
     let read = |image: SourceImage| async move { (sizes_of(repository, &image, manifests).await, image) };
@@ -93,7 +97,7 @@ async fn measure(
         }
     }
     let bytes = sizes.into_values().fold(0, u64::saturating_add);
-    let reader = source.registry.metadata.read_local()?;
+    let reader = source.upstreams.store().metadata().read_local()?;
     let is_new = state::repository::repository(&reader, id)?.is_none();
     let added = bytes.saturating_sub(state::usage::repository_bytes(&reader, id)?);
     let exceeded = state::usage::exceeded_quota(&reader, id, added)?

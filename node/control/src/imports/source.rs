@@ -7,10 +7,7 @@ use std::time::Duration;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
-use futures::StreamExt as _;
-use node_core::registry::Registry;
-use node_core::registry::tagged_images::{TaggedImage, repository_images};
-use node_core::registry::upstream::{Server, UpstreamError, source_of};
+use futures::{StreamExt as _, TryFutureExt as _};
 use outgoing::source::{PartialList, SourceClient, SourceImage};
 use outgoing::{RemoteError, RemoteManifest};
 use parking_lot::Mutex;
@@ -25,6 +22,12 @@ use proto::referrer::subject_of_fallback_tag;
 use proto::role::Role;
 use proto::settings::DocumentId;
 use proto::upstream::{Upstream, UpstreamImport};
+use runtime::retry;
+use store::cache_rule::is_of_cache;
+use store::stored_manifest::stored_manifest;
+use store::tagged_images::{TaggedImage, repository_images};
+use upstream::whole_image::has_whole_image;
+use upstream::{Server, UpstreamError, Upstreams, source_of};
 
 use super::error::{Impact, ImportError, ImportResult};
 use super::kept_manifests::KeptManifests;
@@ -41,7 +44,7 @@ const MAX_PAUSES: usize = 100;
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) struct Source<'a> {
-    pub(super) registry: &'a Registry,
+    pub(super) upstreams: &'a Upstreams,
     pub(super) registry_id: RegistryId,
     pub(super) name: DocumentId,
     pub(super) settings: Arc<Import>,
@@ -90,40 +93,31 @@ where
     F: Future<Output = Result<T, E>>,
     E: Into<ImportError>,
 {
-    let mut pauses = 0;
-    loop {
-        let error: ImportError = match step().await {
-            Ok(value) => return Ok(value),
-            Err(error) => error.into(),
-        };
-        let Some(pause) = error.pause().filter(|pause| *pause <= MAX_PAUSE && pauses < MAX_PAUSES) else {
-            return Err(error);
-        };
-        pauses += 1;
-        tokio::time::sleep(pause.max(MIN_PAUSE)).await;
-    }
+    let delay_after =
+        |error: &ImportError| Some(error.pause().filter(|pause| *pause <= MAX_PAUSE)?.max(MIN_PAUSE));
+    retry(MAX_PAUSES, || step().err_into(), delay_after).await
 }
 
 impl<'a> Source<'a> {
     /// Connects to the source of a stored import.
     pub(super) async fn open(
-        registry: &'a Registry,
+        upstreams: &'a Upstreams,
         id: (&RegistryId, &DocumentId),
         settings: Import,
     ) -> ImportResult<Self> {
-        let server = registry.upstreams.source(registry, id.0, &settings).await?;
-        Self::connect(registry, id, settings, server).await
+        let server = upstream::server::source(upstreams, id.0, &settings).await?;
+        Self::connect(upstreams, id, settings, server).await
     }
 
     pub(super) async fn connect(
-        registry: &'a Registry,
+        upstreams: &'a Upstreams,
         (registry_id, name): (&RegistryId, &DocumentId),
         settings: Import,
         server: Server,
     ) -> ImportResult<Self> {
         let client = with_pauses(|| server.probe(SourceClient::connect(server.remote.clone()))).await?;
         let (registry_id, name, settings) = (registry_id.clone(), name.clone(), Arc::new(settings));
-        Ok(Self { registry, registry_id, name, settings, client, server })
+        Ok(Self { upstreams, registry_id, name, settings, client, server })
     }
 
     pub(super) async fn request<T, F>(&self, request: impl Fn() -> F) -> ImportResult<T>
@@ -141,7 +135,11 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn kept_manifests(&self) -> KeptManifests<'_> {
-        KeptManifests { metadata: &self.registry.metadata, registry: &self.registry_id, import: &self.name }
+        KeptManifests {
+            metadata: self.upstreams.store().metadata(),
+            registry: &self.registry_id,
+            import: &self.name,
+        }
     }
 
     /// Returns the names of the selected repositories, sorted, and the lists of further ones that the source denies.
@@ -172,8 +170,11 @@ impl<'a> Source<'a> {
     pub(super) async fn known_repositories(&self) -> ImportResult<(Vec<String>, Vec<Remark>)> {
         let (mut names, remarks) = self.repositories().await?;
         if self.settings.is_move() {
-            let status =
-                Status { metadata: &self.registry.metadata, registry: &self.registry_id, name: &self.name };
+            let status = Status {
+                metadata: self.upstreams.store().metadata(),
+                registry: &self.registry_id,
+                name: &self.name,
+            };
             let earlier = tokio::task::block_in_place(|| status.visited_repositories())?;
             names.extend(earlier.into_iter().filter(|name| {
                 self.settings.selection.matches_repository_text(name)
@@ -189,7 +190,7 @@ impl<'a> Source<'a> {
     pub(super) async fn list(&self, name: &str) -> ImportResult<(SourceRepository<'_>, Listing)> {
         let local: RepositoryName = self.settings.with_prefix(name).parse().map_err(|_| ImportError::Name)?;
         let id = RepositoryId { registry: self.registry_id.clone(), name: local };
-        if self.registry.is_of_cache(&id)? {
+        if is_of_cache(self.upstreams.store(), &id)? {
             return Err(ImportError::OfCache);
         }
         let import = UpstreamImport {
@@ -380,12 +381,12 @@ impl SourceRepository<'_> {
     /// Returns the images that clients have pulled by their digests during a move, and that lack platforms or layers. The
     /// source does not list them if they have no tag.
     fn incomplete_pinned_images(&self) -> ImportResult<Vec<Digest>> {
-        let (reader, mut pinned) = (self.source.registry.metadata.read_local()?, Vec::new());
+        let (reader, mut pinned) = (self.source.upstreams.store().metadata().read_local()?, Vec::new());
         for TaggedImage { digest, tags, .. } in repository_images(&reader, &self.id)? {
             if tags.is_empty()
                 && self.records.imported_ms(&reader, digest)?.is_some()
                 && state::image::role(&reader, &self.id, &digest)? == Some(Role::Image)
-                && !self.source.registry.has_whole_image(&reader, &self.id, &digest)?
+                && !has_whole_image(self.source.upstreams.store(), &reader, &self.id, &digest)?
             {
                 pinned.push(digest);
             }
@@ -412,7 +413,7 @@ impl SourceRepository<'_> {
 
     /// Returns a manifest with its bytes, if that takes no download.
     pub(super) fn known_manifest(&self, digest: Digest) -> ImportResult<Option<(Manifest, Vec<u8>)>> {
-        match self.source.registry.stored_manifest(&self.id, &digest)? {
+        match stored_manifest(self.source.upstreams.store(), &self.id, &digest)? {
             Some(stored) => Ok(Some((stored.parse()?, stored.content))),
             None => Ok(self.source.kept_manifests().find(digest)?),
         }

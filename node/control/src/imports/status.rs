@@ -5,12 +5,12 @@ use cluster_core::plan::problems::IncompleteImport;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::{RepositoryRecords, record_id};
-use node_core::registry::{BATCH_SIZE, RegistryError, RegistryResult as Result};
 use proto::admin::imports::{Pass, RefusedImages, Remark};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
+use store::{BATCH_SIZE, RegistryError, RegistryResult as Result};
 
 use crate::records;
 

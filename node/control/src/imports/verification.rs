@@ -12,6 +12,8 @@ use proto::admin::imports::{Remark, Verification};
 use proto::image_manifests::entries;
 use proto::manifest::Manifest;
 use proto::name::Reference;
+use store::recall::recall_of_image;
+use store::stored_manifest::stored_manifest;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository};
@@ -104,7 +106,7 @@ impl Comparison<'_> {
         let (mut images, mut visited) = (vec![(self.repository.item(&image), image)], BTreeSet::new());
         while let Some((item, image)) = images.pop() {
             if let Some(recalled) =
-                self.repository.source.registry.recall_of_image(&self.repository.id, &image.digest)?
+                recall_of_image(self.repository.source.upstreams.store(), &self.repository.id, &image.digest)?
             {
                 self.result.lock().changed_here.push(Remark::new(item, recalled.to_string()));
                 continue;
@@ -118,7 +120,7 @@ impl Comparison<'_> {
                     continue;
                 }
                 let Some(stored) =
-                    self.repository.source.registry.stored_manifest(&self.repository.id, &digest)?
+                    stored_manifest(self.repository.source.upstreams.store(), &self.repository.id, &digest)?
                 else {
                     match self.repository.has(Reference::Digest(digest)).await {
                         Ok(false) => {
@@ -146,7 +148,7 @@ impl Comparison<'_> {
     /// Compares the tags of an image. Returns whether its manifest is here.
     fn compare_names(&self, item: &str, image: &SourceImage) -> ImportResult<bool> {
         let (SourceRepository { source, id, records, .. }, digest) = (self.repository, image.digest);
-        let reader = source.registry.metadata.read_local()?;
+        let reader = source.upstreams.store().metadata().read_local()?;
         let exists = state::manifest::manifest(&reader, id, &digest)?.is_some();
         let changed_here =
             |item: &str, reason| self.result.lock().changed_here.push(Remark::new(item, reason));
@@ -177,7 +179,7 @@ impl Comparison<'_> {
     }
 
     fn compare_blobs(&self, item: &str, manifest: &Manifest) -> ImportResult<()> {
-        let reader = self.repository.source.registry.metadata.read_local()?;
+        let reader = self.repository.source.upstreams.store().metadata().read_local()?;
         for blob in entries(manifest).blobs.into_iter().filter(|blob| !blob.foreign) {
             let digest = blob.digest;
             let record = state::blob::linked_blob(&reader, &self.repository.id, &digest)?;

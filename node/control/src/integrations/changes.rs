@@ -1,7 +1,7 @@
 //! Shows, sets and updates the settings of one integration.
 
+use auth::actor::Actor;
 use cluster_core::state;
-use node_core::auth::actor::Actor;
 use proto::admin::integration::{CreateIntegration, IntegrationCreated, IntegrationRef};
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::grant::GrantPattern;

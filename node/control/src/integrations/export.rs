@@ -18,6 +18,10 @@ use proto::identity::RegistryId;
 use proto::import::author_name;
 use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
+use runtime::telemetry::log::error_chain;
+use store::tagged_images::{TaggedImage, images};
+use store::{RegistryError, Store};
+use upstream::Upstreams;
 
 use super::exporter::Exporter;
 use crate::dead_letter;
@@ -27,9 +31,6 @@ use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::push_order::{PushOrder, PushTicket};
 use crate::replication::PendingEvents;
-use node_core::registry::tagged_images::{TaggedImage, images};
-use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::{error_chain, now_ms};
 
 const MAX_CONCURRENT_IMAGES: usize = 4;
 /// Age up to which a refused deletion is tried again, and at least once. Registries refuse to delete a platform before
@@ -58,23 +59,23 @@ impl Task {
 
 /// Exports the images that the registry's next events name. Ends when there are no more events for a while.
 pub(crate) async fn run(
-    registry: &Registry,
+    upstreams: &Upstreams,
     (registry_id, name): (&RegistryId, &DocumentId),
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
     let job = Job::Export(registry_id.clone(), name.clone());
-    let Some(exporter) = Exporter::find(registry, registry_id, name).await? else {
+    let Some(exporter) = Exporter::find(upstreams, registry_id, name).await? else {
         return Ok(JobResult::complete("there is no such export"));
     };
-    let mut run = ExportRun { registry, job, exporter };
+    let mut run = ExportRun { store: upstreams.store(), job, exporter };
     if is_requested {
         return run.export_all(registry_id, progress).await;
     }
     run.retry_failed().await?;
-    let mut events = PendingEvents::new(&registry.metadata, run.job.clone())?;
+    let mut events = PendingEvents::new(upstreams.store().metadata(), run.job.clone())?;
     while let Some(batch) = events.next(progress).await? {
-        let Some(exporter) = Exporter::find(registry, registry_id, name).await? else { break };
+        let Some(exporter) = Exporter::find(upstreams, registry_id, name).await? else { break };
         run.exporter = exporter;
         // Images that came from the target are not sent back.
         let from_target = author_name(&run.exporter.export.url);
@@ -104,7 +105,7 @@ fn belongs_to(step: &Step, event: &EventRecord) -> bool {
 }
 
 struct ExportRun<'a> {
-    registry: &'a Registry,
+    store: &'a Store,
     job: Job,
     exporter: Exporter<'a>,
 }
@@ -117,11 +118,12 @@ impl ExportRun<'_> {
         registry_id: &RegistryId,
         progress: &JobProgress,
     ) -> Result<JobResult, JobError> {
-        let images = selected_images(self.registry, registry_id, &self.exporter.export.selection).await?;
+        let images = selected_images(self.store, registry_id, &self.exporter.export.selection).await?;
         let mut failed: Vec<Task> = self.letters()?.into_iter().filter_map(Task::of_letter).collect();
         // Dead letters are stored by the number of their event. These images have no event, so their numbers begin at
         // the time in milliseconds, far above all event numbers.
-        let first_id = failed.iter().map(|task| task.event.id + 1).fold(now_ms(), u64::max);
+        let first_id =
+            failed.iter().map(|task| task.event.id + 1).fold(self.store.clock().now_ms(), u64::max);
         let mut tasks = Vec::new();
         for (id, TaggedImage { repository, digest, .. }) in (first_id..).zip(images) {
             let step = Step::Copy { repository: repository.clone(), digest, tags: TagSelection::All };
@@ -130,7 +132,7 @@ impl ExportRun<'_> {
                 continue;
             }
             let event =
-                EventRecord::new(self.registry.clock.now_ms(), repository, Change::ImagePushed(digest));
+                EventRecord::new(self.store.clock().now_ms(), repository, Change::ImagePushed(digest));
             tasks.push(Task { step, event: to_event_info(id, event, EventDetail::Actor), letter: None });
         }
         tasks.append(&mut failed);
@@ -152,7 +154,7 @@ impl ExportRun<'_> {
     /// Tries those dead letters again whose failure may have passed, if it is time.
     async fn retry_failed(&self) -> Result<(), JobError> {
         let mut letters = self.letters()?;
-        let now_ms = self.registry.clock.now_ms();
+        let now_ms = self.store.clock().now_ms();
         if !is_retry_due(letters.iter().map(|(_, letter)| letter), now_ms) {
             return Ok(());
         }
@@ -197,7 +199,7 @@ impl ExportRun<'_> {
 
     /// Executes a task in its turn. If it fails, stores it as a dead letter and returns the reason.
     async fn execute(&self, task: Task, ticket: &PushTicket) -> Result<Option<String>, JobError> {
-        let (Task { step, event, letter }, metadata, job) = (task, &self.registry.metadata, &self.job);
+        let (Task { step, event, letter }, metadata, job) = (task, self.store.metadata(), &self.job);
         let Err(error) = self.exporter.execute(&step, ticket.wait()).await else {
             if let Some(id) = letter {
                 dead_letter::remove(metadata, job, &id).await?;
@@ -211,7 +213,7 @@ impl ExportRun<'_> {
         {
             return Err(error.into());
         }
-        let (reason, at_ms) = (error_chain(&error), self.registry.clock.now_ms());
+        let (reason, at_ms) = (error_chain(&error), self.store.clock().now_ms());
         tracing::warn!(%job, ?step, reason, "image not exported completely");
         let age_ms = at_ms.saturating_sub(event.time_ms);
         let may_wait_for_index =
@@ -225,18 +227,17 @@ impl ExportRun<'_> {
     }
 
     fn letters(&self) -> Result<Vec<(DocumentId, DeadLetter)>, JobError> {
-        Ok(dead_letter::list(&self.registry.metadata.read_local()?, &self.job)?)
+        Ok(dead_letter::list(&self.store.metadata().read_local()?, &self.job)?)
     }
 }
 
 /// Returns the images in the repositories that the filter of an integration selects.
 pub(crate) async fn selected_images(
-    registry: &Registry,
+    store: &Store,
     registry_id: &RegistryId,
     filter: &ImageFilter,
 ) -> Result<Vec<TaggedImage>, JobError> {
-    let (reader, registry_id, filter) =
-        (registry.metadata.read().await?, registry_id.clone(), filter.clone());
+    let (reader, registry_id, filter) = (store.metadata().read().await?, registry_id.clone(), filter.clone());
     let list = move || images(&reader, &registry_id, |name| filter.matches_repository(name));
     Ok(tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)??)
 }

@@ -17,23 +17,25 @@ use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use node_core::images::{self, ImageError};
-use node_core::registry::RegistryError;
 use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::image_manifests::ImageManifest;
-use proto::image_manifests::is_own_tag;
+use proto::image_manifests::{ImageManifest, is_own_tag};
 use proto::integration::Export;
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::settings::DocumentId;
+use store::RegistryError;
+use store::outbound::{LocalLayer, OutboundError};
+use store::pull::open_local;
+use store::recall::current_recalls;
+use store::stored_manifest::stored_manifest;
 use tokio::sync::OnceCell;
+use upstream::{Upstreams, upstream_of};
 
 use cluster_core::record::Cause;
 use deletion::{Deletion, TargetTags};
 pub(crate) use error::ExportError;
 use manifest::store_manifest;
-use node_core::registry::Registry;
-use node_core::registry::outbound::{LocalLayer, OutboundError};
 pub(crate) use records::ExportRecords;
 use selection::selected_manifests;
 use shared_work::SharedWork;
@@ -43,7 +45,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Sends images to the registry of an export.
 pub(crate) struct Exporter<'a> {
-    registry: &'a Registry,
+    upstreams: &'a Upstreams,
     pub(crate) export: Export,
     remote: RegistryClient,
     /// Blobs of the images that are being sent, by their repository in the other registry.
@@ -55,20 +57,23 @@ pub(crate) struct Exporter<'a> {
 impl<'a> Exporter<'a> {
     /// Reads the export's current settings. `None`: it was deleted.
     pub(crate) async fn find(
-        registry: &'a Registry,
+        upstreams: &'a Upstreams,
         registry_id: &RegistryId,
         name: &DocumentId,
     ) -> Result<Option<Self>, OutboundError> {
-        let found = registry.document(registry_id, RegistryDocument::Export, name)?;
+        let found = upstreams.store().document(registry_id, RegistryDocument::Export, name)?;
         let Some(found) = found else { return Ok(None) };
         let export: Export = serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
         let credential = export.credential.as_ref().map(|name| name.parse());
         let credential = credential.transpose().map_err(|_| OutboundError::Settings)?;
-        let (remote, _) =
-            registry.outbound.remote(registry, registry_id, &export.url, credential.as_ref()).await?;
-        let records = ExportRecords::new(&registry.metadata, name, &export);
+        let (remote, _) = upstreams
+            .store()
+            .outbound()
+            .remote(upstreams.store(), registry_id, &export.url, credential.as_ref())
+            .await?;
+        let records = ExportRecords::new(upstreams.store().metadata(), name, &export);
         let (blobs, target_tags) = (SharedWork::default(), TargetTags::default());
-        Ok(Some(Self { registry, export, remote, blobs, records, target_tags }))
+        Ok(Some(Self { upstreams, export, remote, blobs, records, target_tags }))
     }
 
     /// Whether the registry responds and accepts the credential.
@@ -139,14 +144,15 @@ impl<'a> Exporter<'a> {
         turn: impl Future,
     ) -> Result<(), ExportError> {
         let there = &self.remote_name(&repository.name)?;
-        let select = || selected_manifests(self.registry, &self.export.selection, repository, digest, tags);
+        let select =
+            || selected_manifests(self.upstreams.store(), &self.export.selection, repository, digest, tags);
         let mut manifests = tokio::task::block_in_place(select)??;
         let mut _lease = None;
-        let may_lose_parts =
-            self.registry.upstream_of(repository)?.is_some() || self.registry.current_recalls()?.count() > 0;
+        let may_lose_parts = upstream_of(self.upstreams.store(), repository)?.is_some()
+            || current_recalls(self.upstreams.store())?.count() > 0;
         if !manifests.is_empty() && may_lose_parts {
             let complete =
-                match images::complete(self.registry, repository, *digest, images::Completion::Job).await {
+                match images::complete(self.upstreams, repository, *digest, images::Completion::Job).await {
                     Ok(complete) => Some(complete),
                     Err(ImageError::Upstream { source, .. }) => return Err(ExportError::Upstream(source)),
                     Err(ImageError::Recalled(recalled)) => return Err(ExportError::Recalled(recalled)),
@@ -164,7 +170,9 @@ impl<'a> Exporter<'a> {
         // Held until the whole image is sent, so that other images do not send these blobs again meanwhile.
         let mut sent_blobs: BTreeMap<Digest, Arc<OnceCell<()>>> = BTreeMap::new();
         for manifest in &manifests {
-            let Some(stored) = self.registry.stored_manifest(repository, &manifest.digest)? else { continue };
+            let Some(stored) = stored_manifest(self.upstreams.store(), repository, &manifest.digest)? else {
+                continue;
+            };
             for blob in stored.record.blobs {
                 let cell = sent_blobs.entry(blob).or_insert_with(|| self.blobs.cell((there.clone(), blob)));
                 cell.get_or_try_init(|| self.send_blob(repository, &blob, there)).await?;
@@ -196,7 +204,9 @@ impl<'a> Exporter<'a> {
     ) -> Result<Option<Tag>, ExportError> {
         let digest = manifest.digest;
         // The image was deleted meanwhile.
-        let Some(stored) = self.registry.stored_manifest(repository, &digest)? else { return Ok(None) };
+        let Some(stored) = stored_manifest(self.upstreams.store(), repository, &digest)? else {
+            return Ok(None);
+        };
         // The record of a cached image calls all its layers foreign, so the content decides.
         let has_foreign_layers =
             !stored.record.foreign_layers.is_empty() && stored.parse()?.blobs.iter().any(|blob| blob.foreign);
@@ -242,7 +252,11 @@ impl<'a> Exporter<'a> {
         repository: &RepositoryId,
         digest: &Digest,
     ) -> Result<Option<Digest>, RegistryError> {
-        Ok(state::referrer::listed_under(&self.registry.metadata.read_local()?, repository, digest)?)
+        Ok(state::referrer::listed_under(
+            &self.upstreams.store().metadata().read_local()?,
+            repository,
+            digest,
+        )?)
     }
 
     /// Sends a blob unless the other registry has it.
@@ -256,7 +270,7 @@ impl<'a> Exporter<'a> {
         if is_there.map_err(|error| self.export_error(error))? {
             return Ok(());
         }
-        let layer = self.registry.open_local(repository, blob).await?;
+        let layer = open_local(self.upstreams.store(), repository, blob).await?;
         let layer = LocalLayer(layer.ok_or(ExportError::LayerLost(*blob))?);
         let limit = BandwidthLimit { bytes_per_second: self.export.rate };
         let sent = self.remote.push_blob(target_repository, blob, layer.0.size(), &layer, limit).await;

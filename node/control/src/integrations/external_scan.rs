@@ -1,29 +1,30 @@
 //! Submits the images that are pushed to a registry to an external scanner. If a person starts the run, it scans all
 //! images again.
 
-use super::scanner;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job};
 use cluster_core::state;
 use futures::StreamExt as _;
+use gates::gate::gate_input::is_document;
+use gates::scan::images_of;
 use proto::admin::integration::DeadLetter;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::role::Role;
 use proto::settings::DocumentId;
+use runtime::telemetry::log::error_chain;
+use store::tagged_images::TaggedImage;
 
 use super::export::selected_images;
+use super::scanner;
 use super::scanner::{Adapter, AdapterError};
 use crate::dead_letter;
 use crate::events::payload::{EventDetail, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::{JobContext, PendingEvents};
-use node_core::registry::scan::images_of;
-use node_core::registry::tagged_images::TaggedImage;
-use node_core::telemetry::log::{error_chain, now_ms};
 
 /// Images scanned in parallel by one scanner.
 const MAX_CONCURRENT_IMAGES: usize = 4;
@@ -38,10 +39,10 @@ pub(crate) async fn run(
     if is_requested {
         return scan_all(context, (registry_id, name), progress).await;
     }
-    let (registry, job) = (&context.registry, Job::Scanner(registry_id.clone(), name.clone()));
-    let mut events = PendingEvents::new(&registry.metadata, job.clone())?;
+    let (store, job) = (context.images.store(), Job::Scanner(registry_id.clone(), name.clone()));
+    let mut events = PendingEvents::new(store.metadata(), job.clone())?;
     while let Some(batch) = events.next(progress).await? {
-        let Some(adapter) = Adapter::find(registry, registry_id, name).await? else { break };
+        let Some(adapter) = Adapter::find(store, registry_id, name).await? else { break };
         let external_scan = &ExternalScan { context, adapter, name };
         let scans = batch.into_iter().filter_map(|(number, event)| {
             let Change::ImagePushed(digest) = event.change else { return None };
@@ -65,11 +66,11 @@ async fn scan_all(
     (registry_id, name): (&RegistryId, &DocumentId),
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let registry = &context.registry;
-    let Some(adapter) = Adapter::find(registry, registry_id, name).await? else {
+    let store = context.images.store();
+    let Some(adapter) = Adapter::find(store, registry_id, name).await? else {
         return Ok(JobResult::complete("there is no such scanner"));
     };
-    let images = selected_images(registry, registry_id, &adapter.scanner.selection).await?;
+    let images = selected_images(store, registry_id, &adapter.scanner.selection).await?;
     progress.total.store(images.len() as u64, Relaxed);
     let external_scan = &ExternalScan { context, adapter, name };
     let scans = images.into_iter().map(|TaggedImage { repository, digest, .. }| async move {
@@ -117,7 +118,7 @@ impl ExternalScan<'_> {
         digest: &Digest,
     ) -> Result<Vec<(Digest, String)>, JobError> {
         let (reader, selection) =
-            (self.context.registry.metadata.read_local()?, &self.adapter.scanner.selection);
+            (self.context.images.store().metadata().read_local()?, &self.adapter.scanner.selection);
         let is_selected = |digest: &Digest| -> Result<bool, JobError> {
             let tags = state::tag::tags_of_manifest(&reader, repository, digest)?;
             let is_named = tags.iter().any(|tag| selection.matches_tag(tag))
@@ -148,14 +149,14 @@ impl ExternalScan<'_> {
         digest: &Digest,
         media_type: &str,
     ) -> Result<(), JobError> {
-        let registry = &self.context.registry;
-        if registry.is_document(repository, digest).await? {
+        let store = self.context.images.store();
+        if is_document(self.context.images.gates(), repository, digest).await? {
             return Ok(());
         }
-        let index = registry.metadata.applied_index();
+        let index = store.metadata().applied_index();
         let token = self.context.authenticator.tokens.issue_scan(repository, index)?;
         let report = self.adapter.scan((repository, digest, media_type), &token).await?;
-        scanner::attach_report(registry, repository, digest, self.name, report).await?;
+        scanner::attach_report(store, repository, digest, self.name, report).await?;
         tracing::info!(%repository, %digest, scanner = %self.name, "image scanned by another scanner");
         Ok(())
     }
@@ -178,9 +179,9 @@ impl ExternalScan<'_> {
         let dead_letter = DeadLetter {
             event: to_event_info(number, event.clone(), EventDetail::Actor),
             reason,
-            at_ms: now_ms(),
+            at_ms: self.context.images.store().clock().now_ms(),
             retry_ms: None,
         };
-        Ok(dead_letter::store(&self.context.registry.metadata, &job, &dead_letter).await?)
+        Ok(dead_letter::store(self.context.images.store().metadata(), &job, &dead_letter).await?)
     }
 }

@@ -1,6 +1,6 @@
 //! Decides who manages which integration: an administrator all, and a lead the webhooks of her teams.
 
-use node_core::auth::actor::Actor;
+use auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::grant::{GrantPattern, Right};
 use proto::identity::RegistryId;

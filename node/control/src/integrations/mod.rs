@@ -18,6 +18,7 @@ pub mod webhook_urls;
 
 use crate::dead_letter;
 use crate::documents::Stored;
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::record::{Job, Outcome, RegistryDocument};
 use cluster_core::state;
@@ -30,14 +31,12 @@ use proto::admin::integration::{
 use proto::identity::RegistryId;
 use proto::integration::Export;
 use proto::settings::DocumentId;
+use runtime::telemetry::log::error_chain;
 use schemars::JsonSchema;
 
-use crate::records;
-use crate::{Control, Error, Result};
+use crate::{Control, Error, Result, records};
 use exporter::Exporter;
 use manager::Manager;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::error_chain;
 use proto::grant::GrantPattern;
 pub use settings::IntegrationSettings;
 pub(crate) use settings::{FILTER_FIELDS, check_credential, check_registry};
@@ -169,7 +168,7 @@ pub async fn verify_export(control: &Control, actor: &Actor, request: PageReques
     .await?;
     control.refuse_on_edge()?;
     control.metadata.wait_until_current().await?;
-    let exporter = Exporter::find(&control.registry, &registry, &id).await;
+    let exporter = Exporter::find(&control.upstreams, &registry, &id).await;
     let exporter = exporter.map_err(|error| Error::Conflict(error_chain(&error)))?.ok_or(NOT_FOUND)?;
     exporter.ping().await.map_err(|error| Error::Conflict(error_chain(&error)))?;
     exporter.verify(&registry, request.after).await

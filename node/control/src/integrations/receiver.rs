@@ -3,8 +3,6 @@
 //! Requests are signed as Standard Webhooks 1.0 specifies. An event keeps its id when it is sent again, so that
 //! receivers can recognise repeated ones.
 
-use super::slack;
-use crate::job_run::error::JobError;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -12,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
+use member::secrets::SecretStore;
 use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
 use outgoing::{Login, Method, OutgoingError, StatusCode, Url};
 use proto::admin::event::EventInfo;
@@ -22,12 +21,12 @@ use proto::settings::DocumentId;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use store::credential::{CredentialError, StoredCredential};
+use store::outbound::OutboundError;
+use store::{RegistryError, Store, credential};
 
-use node_core::adapters::secrets::SecretStore;
-use node_core::registry::Registry;
-use node_core::registry::RegistryError;
-use node_core::registry::credential::{self, CredentialError, StoredCredential};
-use node_core::registry::outbound::OutboundError;
+use super::slack;
+use crate::job_run::error::JobError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of bytes that are read of a response's body. The body is ignored.
@@ -94,7 +93,7 @@ impl StoredWebhook {
         name: &DocumentId,
     ) -> Result<(), CredentialError> {
         let login = Login { user: String::new(), password: self.webhook.url.clone(), realm: None };
-        self.encrypted_url = Some(credential::seal(secrets, (registry, &url_id(name)?), None, &login).await?);
+        self.encrypted_url = Some(credential::seal(secrets, registry, &url_id(name)?, None, &login).await?);
         "(encrypted)".clone_into(&mut self.webhook.url);
         Ok(())
     }
@@ -129,7 +128,7 @@ pub(crate) fn secret_id(name: &DocumentId) -> Result<DocumentId, OutboundError> 
 impl WebhookReceiver {
     /// Reads the webhook's current settings. `None`: it was deleted.
     pub(crate) async fn find(
-        registry: &Registry,
+        store: &Store,
         registry_id: &RegistryId,
         name: &DocumentId,
     ) -> Result<Option<Self>, OutboundError> {
@@ -138,15 +137,15 @@ impl WebhookReceiver {
             let cluster = state::cluster::cluster(reader)?.map(|cluster| cluster.cluster_id);
             Ok::<_, RegistryError>((found, cluster))
         };
-        let (found, cluster) = read(&registry.metadata.read_local().map_err(RegistryError::from)?)?;
+        let (found, cluster) = read(&store.metadata().read_local().map_err(RegistryError::from)?)?;
         let Some(found) = found else { return Ok(None) };
         let mut stored: StoredWebhook =
             serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
-        stored.decrypt_url(&registry.outbound.secrets, registry_id, name).await?;
+        stored.decrypt_url(&store.outbound().secrets, registry_id, name).await?;
         let StoredWebhook { webhook, secret, authorization, team, .. } = stored;
         let authorization = match authorization {
             Some(sealed) => Some(
-                credential::login(&registry.outbound.secrets, registry_id, &authorization_id(name)?, sealed)
+                credential::login(&store.outbound().secrets, registry_id, &authorization_id(name)?, sealed)
                     .await?
                     .password,
             ),
@@ -154,7 +153,7 @@ impl WebhookReceiver {
         };
         let url = webhook.url.parse().map_err(|_| OutboundError::Settings)?;
         let login =
-            credential::login(&registry.outbound.secrets, registry_id, &secret_id(name)?, secret).await?;
+            credential::login(&store.outbound().secrets, registry_id, &secret_id(name)?, secret).await?;
         let secret = login.password.strip_prefix("whsec_").and_then(|text| STANDARD.decode(text).ok());
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &secret.ok_or(OutboundError::Settings)?);
         let cluster = cluster.unwrap_or_default()[..4].iter().map(|byte| format!("{byte:02x}")).collect();
@@ -176,7 +175,7 @@ impl WebhookReceiver {
     /// Sends a test event.
     pub(crate) async fn test(
         &self,
-        registry: &Registry,
+        store: &Store,
         registry_id: &RegistryId,
         now_ms: u64,
     ) -> Result<(), WebhookError> {
@@ -189,13 +188,13 @@ impl WebhookReceiver {
         };
         // Receivers drop an id that they have seen. The 1 sets it apart from the ids of events.
         let number = getrandom::u64().unwrap_or(now_ms) >> 16;
-        self.post(registry, format!("{}-0001-8000-8000-{number:012x}", self.cluster), &event, now_ms).await
+        self.post(store, format!("{}-0001-8000-8000-{number:012x}", self.cluster), &event, now_ms).await
     }
 
     /// Sends an event. If the future is dropped, the event may have been sent or not.
     pub(crate) async fn send(
         &self,
-        registry: &Registry,
+        store: &Store,
         event: &EventInfo,
         now_ms: u64,
     ) -> Result<(), WebhookError> {
@@ -206,12 +205,12 @@ impl WebhookReceiver {
         let event =
             &EventInfo { source: event.source.clone().filter(|_| self.team.is_none()), ..event.clone() };
         // The id is a UUID of version 8 (RFC 9562 §5.8), which readers of Amazon's events expect.
-        self.post(registry, format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id), event, now_ms).await
+        self.post(store, format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id), event, now_ms).await
     }
 
     async fn post(
         &self,
-        registry: &Registry,
+        store: &Store,
         id: String,
         event: &EventInfo,
         now_ms: u64,
@@ -232,7 +231,7 @@ impl WebhookReceiver {
         let authorization = self.authorization.clone().map(|value| (header::AUTHORIZATION, value));
         let value = |(name, text): (HeaderName, String)| Some((name, HeaderValue::from_str(&text).ok()?));
         let headers: HeaderMap = headers.into_iter().chain(authorization).filter_map(value).collect();
-        let sent = registry.outbound.client()?.upload(Method::POST, &self.url, headers, body);
+        let sent = store.outbound().client()?.upload(Method::POST, &self.url, headers, body);
         let response =
             tokio::time::timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| OutgoingError::TooSlow)??;
         let status = response.status();

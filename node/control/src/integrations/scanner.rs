@@ -4,14 +4,12 @@
 //! is attached to the image, so that all tools can read it. It is shown with the findings of this registry and does not
 //! affect gates.
 
-use crate::job_run::error::JobError;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
-use node_core::registry::OWN_AUTHOR;
 use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
 use outgoing::{Client, HttpResponse, Login, Method, OutgoingError, ServerReason, StatusCode, Url};
 use proto::admin::scan::{ThirdPartyReport, VulnerabilityReport};
@@ -21,12 +19,14 @@ use proto::integration::Scanner;
 use proto::settings::DocumentId;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use store::attachments::pick_referrers;
+use store::outbound::OutboundError;
+use store::pull::{find_blob, read_whole};
+use store::removal::delete_own_manifest;
+use store::system_files::attach;
+use store::{ManifestRefusal, OWN_AUTHOR, RegistryError, RegistryResult as Result, Store};
 
-use node_core::registry::ManifestRefusal;
-use node_core::registry::Registry;
-use node_core::registry::outbound::OutboundError;
-use node_core::registry::scan::referrers;
-use node_core::registry::{RegistryError, RegistryResult as Result};
+use crate::job_run::error::JobError;
 
 const METADATA_TYPE: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
 const SCAN_REQUEST_TYPE: &str = "application/vnd.scanner.adapter.scan.request+json; version=1.0";
@@ -100,11 +100,11 @@ pub(crate) struct Adapter {
 impl Adapter {
     /// Reads the scanner's current settings. `None`: it was deleted.
     pub(crate) async fn find(
-        registry: &Registry,
+        store: &Store,
         registry_id: &RegistryId,
         name: &DocumentId,
     ) -> Result<Option<Self>, OutboundError> {
-        let found = registry.document(registry_id, RegistryDocument::Scanner, name)?;
+        let found = store.document(registry_id, RegistryDocument::Scanner, name)?;
         let Some(found) = found else { return Ok(None) };
         let scanner: Scanner = serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
         let login = match &scanner.credential {
@@ -112,10 +112,10 @@ impl Adapter {
             Some(name) => {
                 let at: Url = scanner.url.parse().map_err(|_| OutboundError::Settings)?;
                 let id = name.parse().map_err(|_| OutboundError::Settings)?;
-                Some(registry.outbound.login(registry, registry_id, &at, &id).await?.0)
+                Some(store.outbound().login(store, registry_id, &at, &id).await?.0)
             }
         };
-        Ok(Some(Self { scanner, client: registry.outbound.client()?.clone(), login }))
+        Ok(Some(Self { scanner, client: store.outbound().client()?.clone(), login }))
     }
 
     /// Whether the scanner responds, accepts the credential and reports vulnerabilities.
@@ -230,11 +230,11 @@ async fn scan_error(response: HttpResponse) -> AdapterError {
 
 /// Returns the attached reports of third-party scanners, with the scanners' names.
 fn attached_reports(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     image: &Digest,
 ) -> Result<Vec<(Digest, String)>> {
-    referrers(&registry.metadata.read_local()?, repository, image, |digest, mut row| {
+    pick_referrers(&store.metadata().read_local()?, repository, image, |digest, mut row| {
         let is_report = row.artifact_type.as_deref() == Some(REPORT_ARTIFACT_TYPE);
         row.annotations.remove(SCANNER_ANNOTATION).filter(|_| is_report).map(|scanner| (digest, scanner))
     })
@@ -242,39 +242,39 @@ fn attached_reports(
 
 /// Attaches a scanner's report to an image, and deletes the earlier report of this scanner. A crash can leave both.
 pub(crate) async fn attach_report(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     image: &Digest,
     scanner: &DocumentId,
     report: Bytes,
 ) -> Result<(), AdapterError> {
-    let old = attached_reports(registry, repository, image)?;
+    let old = attached_reports(store, repository, image)?;
     let annotation = Some((SCANNER_ANNOTATION, scanner.as_str()));
-    let (kind, by) = ((REPORT_ARTIFACT_TYPE, annotation), OWN_AUTHOR.into());
-    let new = registry.attach(repository, image, kind, report, &by).await??;
+    let by = OWN_AUTHOR.into();
+    let new = attach(store, repository, image, REPORT_ARTIFACT_TYPE, annotation, report, &by).await??;
     for (digest, _) in old.into_iter().filter(|(digest, name)| name == scanner.as_str() && *digest != new) {
-        registry.delete_own_manifest(repository, digest).await?;
+        delete_own_manifest(store, repository, digest).await?;
     }
     Ok(())
 }
 
 /// Returns the reports of third-party scanners about an image. Unreadable ones are left out.
 pub(crate) async fn third_party_reports(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     image: &Digest,
 ) -> Result<Vec<ThirdPartyReport>> {
     let mut reports = Vec::new();
-    for (digest, scanner) in attached_reports(registry, repository, image)? {
-        let record = state::manifest::manifest(&registry.metadata.read_local()?, repository, &digest)?;
+    for (digest, scanner) in attached_reports(store, repository, image)? {
+        let record = state::manifest::manifest(&store.metadata().read_local()?, repository, &digest)?;
         let config = Digest::of(Algorithm::Sha256, b"{}");
         let mut blobs = record.iter().flat_map(|record| &record.blobs);
         let Some(blob) = blobs.find(|blob| **blob != config) else { continue };
-        let size = registry.find_blob(repository, blob).await?.map(|(copy, _)| copy.size);
+        let size = find_blob(store, repository, blob).await?.map(|(copy, _)| copy.size);
         if size.is_none_or(|size| size > MAX_REPORT_SIZE as u64) {
             continue;
         }
-        let read = registry.read_whole(repository, blob).await?;
+        let read = read_whole(store, repository, blob).await?;
         let report = read.and_then(|text| serde_json::from_slice(&text).ok());
         reports.extend(report.map(|report| ThirdPartyReport { scanner, report }));
     }

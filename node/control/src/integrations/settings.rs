@@ -1,7 +1,5 @@
 //! Checks, stores and tests the settings of webhooks, exports and scanners.
 
-use super::manager::Manager;
-use crate::documents::{Document, Edit, Field, Fields, Format, Members, field, stored_as_json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
@@ -14,18 +12,20 @@ use proto::identity::RegistryId;
 use proto::integration::{Export, ImageFilter, Scanner, Webhook};
 use proto::name::RepositoryName;
 use proto::settings::DocumentId;
+use runtime::wall_clock::now_ms;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use store::credential;
 
 use super::exporter::Exporter;
+use super::manager::Manager;
 use super::receiver::{StoredWebhook, WebhookReceiver, authorization_id, secret_id};
 use super::scanner::Adapter;
+use crate::documents::{Document, Edit, Field, Fields, Format, Members, field, stored_as_json};
 use crate::random::random;
 use crate::{Control, Error, Result};
-use node_core::registry::credential;
-use node_core::telemetry::log::now_ms;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -197,7 +197,7 @@ impl IntegrationSettings for Webhook {
         mut stored: StoredWebhook,
     ) -> Self {
         // Without the key, as at an edge, the webhook is listed without its URL.
-        let _ = stored.decrypt_url(&control.registry.outbound.secrets, registry, name).await;
+        let _ = stored.decrypt_url(&control.store.outbound().secrets, registry, name).await;
         stored.webhook
     }
 
@@ -206,7 +206,7 @@ impl IntegrationSettings for Webhook {
         (registry, name): IntegrationId<'_>,
         stored: &StoredWebhook,
     ) -> Result<Value> {
-        let (secrets, mut stored) = (&control.registry.outbound.secrets, stored.clone());
+        let (secrets, mut stored) = (&control.store.outbound().secrets, stored.clone());
         let unreadable = |_| Error::conflict(NO_KEY);
         stored.decrypt_url(secrets, registry, name).await.map_err(unreadable)?;
         if let Some(sealed) = stored.authorization {
@@ -244,21 +244,21 @@ impl IntegrationSettings for Webhook {
                 "your teams have {MAX_WEBHOOKS_OF_LEAD} webhooks: remove one first"
             )));
         }
-        let secrets = &control.registry.outbound.secrets;
+        let secrets = &control.store.outbound().secrets;
         let authorization = match self.authorization.take() {
             Some(password) => {
                 let (id, login) = (
                     authorization_id(name).map_err(Error::invalid)?,
                     Login { user: String::new(), password, realm: None },
                 );
-                Some(credential::seal(secrets, (registry, &id), None, &login).await?)
+                Some(credential::seal(secrets, registry, &id, None, &login).await?)
             }
             None => None,
         };
         let password = format!("whsec_{}", STANDARD.encode(random::<SECRET_BYTES>()?));
         let login = Login { user: String::new(), password, realm: None };
         let id = secret_id(name).map_err(Error::invalid)?;
-        let secret = credential::seal(secrets, (registry, &id), None, &login).await?;
+        let secret = credential::seal(secrets, registry, &id, None, &login).await?;
         let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None, authorization, team };
         new.encrypt_url(secrets, registry, name).await?;
         // A webhook that exists keeps its secret, because its receiver knows that.
@@ -272,10 +272,10 @@ impl IntegrationSettings for Webhook {
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
-        let Some(receiver) = WebhookReceiver::find(&control.registry, registry, name).await? else {
+        let Some(receiver) = WebhookReceiver::find(&control.store, registry, name).await? else {
             return Ok(None);
         };
-        Ok(Some(receiver.test(&control.registry, registry, now_ms()).await?))
+        Ok(Some(receiver.test(&control.store, registry, now_ms()).await?))
     }
 }
 
@@ -310,7 +310,7 @@ impl IntegrationSettings for Export {
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
-        let Some(exporter) = Exporter::find(&control.registry, registry, name).await? else {
+        let Some(exporter) = Exporter::find(&control.upstreams, registry, name).await? else {
             return Ok(None);
         };
         Ok(Some(exporter.ping().await?))
@@ -346,7 +346,7 @@ impl IntegrationSettings for Scanner {
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
-        let Some(adapter) = Adapter::find(&control.registry, registry, name).await? else { return Ok(None) };
+        let Some(adapter) = Adapter::find(&control.store, registry, name).await? else { return Ok(None) };
         Ok(Some(adapter.ping().await?))
     }
 }

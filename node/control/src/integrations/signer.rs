@@ -3,29 +3,29 @@
 //! Each signing profile has one key. The signatures have cosign's format, so gates and `cosign verify --key` accept
 //! them.
 
-use crate::job_run::error::JobError;
 use cluster_core::command::Command;
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{EncryptedSecret, Redacted, RegistryDocument};
 use cluster_core::state;
-use node_core::registry::OWN_AUTHOR;
+use gates::Gates;
+use gates::gate::cosign;
+use gates::gate::gate_input::{is_document, signed_by};
+use member::secrets::SecretsError;
 use proto::digest::Digest;
 use proto::gate::TrustedKey;
 use proto::identity::RegistryId;
+use proto::public_key::p256_pem;
 use proto::role::Role;
 use proto::settings::DocumentId;
 use proto::signing::SigningRules;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
+use store::system_files::attach;
+use store::{ManifestRefusal, OWN_AUTHOR, RegistryError, RegistryResult as Result, Store};
 
-use node_core::adapters::secrets::SecretsError;
-use node_core::registry::ManifestRefusal;
-use node_core::registry::Registry;
-use node_core::registry::gate::cosign;
-use node_core::registry::{RegistryError, RegistryResult as Result};
-use proto::public_key::p256_pem;
+use crate::job_run::error::JobError;
 
 const DOCUMENT_KIND: RegistryDocument = RegistryDocument::SigningKey;
 
@@ -67,19 +67,19 @@ fn encryption_owner(registry: &RegistryId, profile: &DocumentId) -> String {
 
 /// Returns the ARNs of the profiles that sign images of a repository.
 pub(crate) fn signing_profiles(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
 ) -> Result<Vec<String>, SigningError> {
     let id = DocumentId::singleton();
-    let found = registry.document(&repository.registry, RegistryDocument::Signing, &id)?;
+    let found = store.document(&repository.registry, RegistryDocument::Signing, &id)?;
     let Some(found) = found else { return Ok(Vec::new()) };
     let rules = SigningRules::read(&found.text).map_err(|_| SigningError::Unusable)?;
     Ok(rules.profiles(&repository.name).into_iter().map(str::to_owned).collect())
 }
 
 /// Returns the public keys of all signing profiles of a registry, with their ARNs.
-pub(crate) fn signing_keys(registry: &Registry, registry_id: &RegistryId) -> Result<Vec<TrustedKey>> {
-    let reader = registry.metadata.read_local()?;
+pub(crate) fn signing_keys(store: &Store, registry_id: &RegistryId) -> Result<Vec<TrustedKey>> {
+    let reader = store.metadata().read_local()?;
     let stored = state::document::documents(&reader, registry_id, DOCUMENT_KIND, None, usize::MAX)?;
     let keys = stored.items.into_iter().filter_map(|(id, document)| {
         let StoredKey { pem, .. } = serde_json::from_str(&document.text).ok()?;
@@ -91,32 +91,32 @@ pub(crate) fn signing_keys(registry: &Registry, registry_id: &RegistryId) -> Res
 /// Signs a pushed image with every profile that must sign it and has not signed it yet. Signs only what
 /// gates judge: images, and parts that are no documents.
 pub(crate) async fn sign_pushed(
-    registry: &Registry,
+    gates: &Gates,
     repository: &RepositoryId,
     image: &Digest,
 ) -> Result<(), SigningError> {
-    let profiles = signing_profiles(registry, repository)?;
+    let profiles = signing_profiles(gates.store(), repository)?;
     if profiles.is_empty() {
         return Ok(());
     }
     // The signature for an earlier event must be visible.
-    let reader = registry.metadata.read().await.map_err(RegistryError::from)?;
+    let reader = gates.store().metadata().read().await.map_err(RegistryError::from)?;
     let role = state::image::role(&reader, repository, image).map_err(RegistryError::from)?;
     // The layers of a cached attestation may not be here yet, so its types count, too.
     let is_typed = state::image::is_typed(&reader, repository, image).map_err(RegistryError::from)?;
     drop(reader);
     let is_judged = match role {
         Some(Role::Image) => true,
-        Some(Role::Part) => !is_typed && !registry.is_document(repository, image).await?,
+        Some(Role::Part) => !is_typed && !is_document(gates, repository, image).await?,
         Some(Role::Attachment | Role::Leftover) | None => false,
     };
     if !is_judged {
         return Ok(());
     }
-    let keys = signing_keys(registry, &repository.registry)?;
-    let signers = registry.signed_by(repository, image, &keys).await?;
+    let keys = signing_keys(gates.store(), &repository.registry)?;
+    let signers = signed_by(gates, repository, image, &keys).await?;
     for profile in profiles.iter().filter(|profile| !signers.contains(*profile)) {
-        sign(registry, repository, image, profile).await?;
+        sign(gates.store(), repository, image, profile).await?;
         tracing::info!(%repository, digest = %image, profile, "signed an image");
     }
     Ok(())
@@ -124,34 +124,34 @@ pub(crate) async fn sign_pushed(
 
 /// Signs an image with the key of a profile. Creates the key if there is none.
 async fn sign(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     image: &Digest,
     profile: &str,
 ) -> Result<(), SigningError> {
     let profile = profile.parse().map_err(|_| SigningError::Unusable)?;
-    let pair = signing_key(registry, &repository.registry, &profile).await?;
+    let pair = signing_key(store, &repository.registry, &profile).await?;
     let random = SystemRandom::new();
     let sign = |message: &[u8]| pair.sign(&random, message).map(|signature| signature.as_ref().to_vec());
     let bundle = cosign::bundle(image, sign).map_err(|_| SecretsError::NoRandomness)?;
     let by = OWN_AUTHOR.into();
-    registry.attach(repository, image, (cosign::BUNDLE_TYPE, None), bundle.into(), &by).await??;
+    attach(store, repository, image, cosign::BUNDLE_TYPE, None, bundle.into(), &by).await??;
     Ok(())
 }
 
 async fn signing_key(
-    registry: &Registry,
+    store: &Store,
     registry_id: &RegistryId,
     profile: &DocumentId,
 ) -> Result<EcdsaKeyPair, SigningError> {
     let find = async || {
-        let reader = registry.metadata.read().await.map_err(RegistryError::from)?;
+        let reader = store.metadata().read().await.map_err(RegistryError::from)?;
         state::document::document(&reader, registry_id, DOCUMENT_KIND, profile).map_err(RegistryError::from)
     };
     let stored = match find().await? {
         Some(stored) => stored,
         None => {
-            make_signing_key(registry, registry_id, profile).await?;
+            make_signing_key(store, registry_id, profile).await?;
             // Another node may have created a key first.
             find().await?.ok_or(SigningError::Unusable)?
         }
@@ -159,19 +159,19 @@ async fn signing_key(
     let StoredKey { sealed, by, .. } =
         serde_json::from_str(&stored.text).map_err(|_| SigningError::Unusable)?;
     let sealed = EncryptedSecret { bytes: Redacted(sealed), key_number: by };
-    let private = registry.outbound.secrets.unseal(&encryption_owner(registry_id, profile), &sealed).await?;
+    let private = store.outbound().secrets.unseal(&encryption_owner(registry_id, profile), &sealed).await?;
     parse_key_pair(&private)
 }
 
 async fn make_signing_key(
-    registry: &Registry,
+    store: &Store,
     registry_id: &RegistryId,
     profile: &DocumentId,
 ) -> Result<(), SigningError> {
     let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
     let private = private.map_err(|_| SecretsError::NoRandomness)?;
     let pem = p256_pem(parse_key_pair(private.as_ref())?.public_key().as_ref());
-    let secrets = &registry.outbound.secrets;
+    let secrets = &store.outbound().secrets;
     let EncryptedSecret { bytes: Redacted(sealed), key_number: by } =
         secrets.seal(&encryption_owner(registry_id, profile), private.as_ref()).await?;
     let text = serde_json::to_string(&StoredKey { pem, sealed, by }).map_err(|_| SigningError::Unusable)?;
@@ -185,7 +185,7 @@ async fn make_signing_key(
         jobs: Vec::new(),
     };
     let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
-    registry.metadata.propose(command).await.map_err(RegistryError::from)?;
+    store.metadata().propose(command).await.map_err(RegistryError::from)?;
     Ok(())
 }
 

@@ -1,25 +1,24 @@
 //! Signs the images that are pushed to a registry, as its signing configuration requires. The job processes the events
 //! of the registry. It skips signed images, so a repeated event does no harm.
 
-use super::signer;
-use cluster_core::record::{Change, Job};
+use cluster_core::record::{Change, Job, Source};
 use cluster_core::state;
+use gates::Gates;
 use proto::identity::RegistryId;
 
+use super::signer;
 use super::signer::SigningError;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
-use cluster_core::record::Source;
-use node_core::registry::Registry;
 
 /// Processes the events of a registry until there are no more for a while.
 pub(crate) async fn sign(
-    registry: &Registry,
+    gates: &Gates,
     registry_id: &RegistryId,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let mut events = PendingEvents::new(&registry.metadata, Job::Signing(registry_id.clone()))?;
+    let mut events = PendingEvents::new(gates.store().metadata(), Job::Signing(registry_id.clone()))?;
     while let Some(batch) = events.next(progress).await? {
         for (number, event) in batch {
             // A tag can make an image of an attachment.
@@ -28,11 +27,12 @@ pub(crate) async fn sign(
                 continue;
             };
             // A signature would vouch for an image that nobody has pushed here.
-            let image = state::image::image(&registry.metadata.read_local()?, &event.repository, &digest)?;
+            let image =
+                state::image::image(&gates.store().metadata().read_local()?, &event.repository, &digest)?;
             if matches!(event.source.or(image.map(|image| image.source())), Some(Source::Import(_))) {
                 continue;
             }
-            match signer::sign_pushed(registry, &event.repository, &digest).await {
+            match signer::sign_pushed(gates, &event.repository, &digest).await {
                 // A retry would be refused too, so this image must not hold up the others.
                 Err(SigningError::Refused(reason)) => {
                     tracing::warn!(repository = %event.repository, %digest, %reason, "image not signed");

@@ -1,23 +1,24 @@
 //! Managed signing: the rules of a registry, and the signatures of an image.
 
-use super::signer;
 use std::collections::BTreeSet;
 
+use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
+use gates::gate::gate_input::signed_by;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::error_chain;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use proto::signing::SigningRules;
+use runtime::telemetry::log::error_chain;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::signer;
 use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
@@ -106,11 +107,12 @@ pub async fn signatures(
     let failed = state::job::job(&reader, &job)?.filter(|record| record.failures > 0);
     let failure = failed.and_then(|mut record| record.ended.pop()).map(|ended| ended.summary);
     drop(reader);
-    let registry = &control.registry;
+    let gates = &control.gates;
     let signed =
-        registry.signed_by(repository, &digest, &signer::signing_keys(registry, &repository.registry)?).await;
+        signed_by(gates, repository, &digest, &signer::signing_keys(gates.store(), &repository.registry)?)
+            .await;
     let signed = signed.map_err(unreadable)?;
-    let mut pending = signer::signing_profiles(registry, repository).map_err(unreadable)?;
+    let mut pending = signer::signing_profiles(gates.store(), repository).map_err(unreadable)?;
     pending.retain(|profile| is_pending && !signed.contains(profile));
     Ok(Signatures { digest, signed, pending, failure })
 }

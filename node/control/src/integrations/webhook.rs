@@ -18,16 +18,15 @@ use proto::identity::RegistryId;
 use proto::integration::EventFormat;
 use proto::name::Tag;
 use proto::settings::DocumentId;
+use runtime::wall_clock::now_ms;
+use store::Store;
 
 use super::receiver::{WebhookError, WebhookReceiver};
 use crate::dead_letter;
-use crate::events::payload::is_covered_by;
-use crate::events::payload::{EventDetail, to_event_info};
+use crate::events::payload::{EventDetail, is_covered_by, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
-use node_core::registry::Registry;
-use node_core::telemetry::log::now_ms;
 
 /// Number of runs in which an event may fail before it is set aside as a dead letter, about half an hour in total.
 /// Later events wait for it until then.
@@ -42,29 +41,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Processes the events of a registry until there are no more for a while.
 pub(crate) async fn run(
-    registry: &Registry,
+    store: &Store,
     (registry_id, name): (&RegistryId, &DocumentId),
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
     let job = Job::Webhook(registry_id.clone(), name.clone());
-    if let Some(receiver) = WebhookReceiver::find(registry, registry_id, name).await?.filter(|_| is_requested)
-    {
-        for (id, letter) in dead_letter::list(&registry.metadata.read_local()?, &job)? {
-            match receiver.send(registry, &letter.event, now_ms()).await {
+    if let Some(receiver) = WebhookReceiver::find(store, registry_id, name).await?.filter(|_| is_requested) {
+        for (id, letter) in dead_letter::list(&store.metadata().read_local()?, &job)? {
+            match receiver.send(store, &letter.event, now_ms()).await {
                 // A repeated failure must hold up neither the other refused events nor new ones.
                 Err(WebhookError::EventRefused(_) | WebhookError::ReceiverFailed(_)) => {}
                 Err(error) => return Err(error.into()),
-                Ok(()) => dead_letter::remove(&registry.metadata, &job, &id).await?,
+                Ok(()) => dead_letter::remove(store.metadata(), &job, &id).await?,
             }
         }
     }
-    let failures = state::job::job(&registry.metadata.read_local()?, &job)?.map_or(0, |job| job.failures);
+    let failures = state::job::job(&store.metadata().read_local()?, &job)?.map_or(0, |job| job.failures);
     let gives_up = AtomicBool::new(failures >= MAX_FAILED_RUNS);
-    let mut events = PendingEvents::new(&registry.metadata, job.clone())?;
+    let mut events = PendingEvents::new(store.metadata(), job.clone())?;
     while let Some(batch) = events.next(progress).await? {
-        let Some(receiver) = WebhookReceiver::find(registry, registry_id, name).await? else { break };
-        let sender = EventSender { registry, receiver, job: &job, gives_up: &gives_up };
+        let Some(receiver) = WebhookReceiver::find(store, registry_id, name).await? else { break };
+        let sender = EventSender { store, receiver, job: &job, gives_up: &gives_up };
         let mut repositories: HashMap<RepositoryId, Vec<(u64, EventRecord)>> = HashMap::new();
         for (number, event) in batch {
             repositories.entry(event.repository.clone()).or_default().push((number, event));
@@ -83,7 +81,7 @@ pub(crate) async fn run(
 }
 
 struct EventSender<'a> {
-    registry: &'a Registry,
+    store: &'a Store,
     receiver: WebhookReceiver,
     job: &'a Job,
     /// Whether the next failing event is set aside.
@@ -133,7 +131,7 @@ impl EventSender<'_> {
         {
             return Ok(None);
         }
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.store.metadata().read_local()?;
         for (_, earlier) in
             state::history::changes(&reader, &event.repository, None, Some(number), MAX_TAG_EVENTS)?.changes
         {
@@ -162,10 +160,10 @@ impl EventSender<'_> {
         if !webhook.whole_images && webhook.format != EventFormat::Slack {
             return Ok(false);
         }
-        let age = Duration::from_millis(now_ms().saturating_sub(event.time_ms));
+        let age = Duration::from_millis(self.store.clock().now_ms().saturating_sub(event.time_ms));
         let deadline = Instant::now() + MAX_INDEX_WAIT.saturating_sub(age);
         loop {
-            match event_scope(&self.registry.metadata.read_local()?, event)? {
+            match event_scope(&self.store.metadata().read_local()?, event)? {
                 EventScope::UntaggedPush if Instant::now() < deadline => {}
                 EventScope::Whole | EventScope::UntaggedPush => return Ok(false),
                 EventScope::TaggedPush => {
@@ -178,7 +176,7 @@ impl EventSender<'_> {
     }
 
     fn tags(&self, repository: &RepositoryId, digest: &Digest) -> Result<Vec<String>, JobError> {
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.store.metadata().read_local()?;
         let tags = state::tag::tags_of_manifest(&reader, repository, digest)?;
         Ok(tags.iter().map(ToString::to_string).collect())
     }
@@ -190,7 +188,7 @@ impl EventSender<'_> {
         if selection.tags.is_empty() && selection.except_tags.is_empty() {
             return Ok(true);
         }
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.store.metadata().read_local()?;
         let tags: Vec<Tag> = match &event.change {
             Change::RepositoryCreated
             | Change::RepositoryDeleted
@@ -229,7 +227,7 @@ impl EventSender<'_> {
         if self.receiver.webhook.format == EventFormat::CloudEvents {
             return Ok(false);
         }
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.store.metadata().read_local()?;
         let neighbours = state::event::events(&reader, number.saturating_sub(2), 3, |_| true)?.items;
         Ok(neighbours.into_iter().any(|(number, other)| {
             is_covered_by(event, &other)
@@ -240,7 +238,7 @@ impl EventSender<'_> {
     }
 
     async fn send_event(&self, event: EventInfo) -> Result<(), JobError> {
-        let result = self.receiver.send(self.registry, &event, now_ms()).await;
+        let result = self.receiver.send(self.store, &event, now_ms()).await;
         // Only one event is set aside in each run. The next one gets its own retries.
         let is_out_of_retries = || self.gives_up.swap(false, Relaxed);
         if let Err(error) = &result
@@ -248,8 +246,13 @@ impl EventSender<'_> {
                 || matches!(error, WebhookError::ReceiverFailed(_)) && is_out_of_retries())
         {
             tracing::warn!(job = %self.job, event = event.id, reason = %error, "event not delivered to the webhook");
-            let letter = DeadLetter { event, reason: error.to_string(), at_ms: now_ms(), retry_ms: None };
-            return Ok(dead_letter::store(&self.registry.metadata, self.job, &letter).await?);
+            let letter = DeadLetter {
+                event,
+                reason: error.to_string(),
+                at_ms: self.store.clock().now_ms(),
+                retry_ms: None,
+            };
+            return Ok(dead_letter::store(self.store.metadata(), self.job, &letter).await?);
         }
         Ok(result?)
     }

@@ -4,20 +4,19 @@ use std::time::Duration;
 
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
-
 use cluster_core::record::{Job, JobDocument};
 use cluster_core::state;
 use macros::boxed;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::Store;
 
 use super::receiver::StoredWebhook;
-use node_core::registry::Registry;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 pub struct WebhookUrlEncryption {
-    pub registry: Registry,
+    pub store: Store,
 }
 
 impl PeriodicTask for WebhookUrlEncryption {
@@ -34,29 +33,29 @@ impl PeriodicTask for WebhookUrlEncryption {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        Ok(encrypt_all(&self.registry).await?)
+        Ok(encrypt_all(&self.store).await?)
     }
 }
 
 /// Continues after a webhook that fails, and returns the first error.
-async fn encrypt_all(registry: &Registry) -> anyhow::Result<()> {
-    let jobs = state::job::jobs_with_prefix(&registry.metadata.read_local()?, "webhook/", None, usize::MAX)?;
+async fn encrypt_all(store: &Store) -> anyhow::Result<()> {
+    let jobs = state::job::jobs_with_prefix(&store.metadata().read_local()?, "webhook/", None, usize::MAX)?;
     let mut result = Ok(());
     for job in jobs.items {
-        result = result.and(encrypt(registry, &job).await.map_err(|error| error.context(job)));
+        result = result.and(encrypt(store, &job).await.map_err(|error| error.context(job)));
     }
     result
 }
 
-async fn encrypt(registry: &Registry, job: &Job) -> anyhow::Result<()> {
+async fn encrypt(store: &Store, job: &Job) -> anyhow::Result<()> {
     let Some(JobDocument { registry: registry_id, kind, id }) = job.document() else { return Ok(()) };
-    let document = state::document::document(&registry.metadata.read_local()?, registry_id, kind, &id)?;
+    let document = state::document::document(&store.metadata().read_local()?, registry_id, kind, &id)?;
     let Some(document) = document else { return Ok(()) };
     let mut stored: StoredWebhook = serde_json::from_str(&document.text)?;
     if stored.encrypted_url.is_some() {
         return Ok(());
     }
-    stored.encrypt_url(&registry.outbound.secrets, registry_id, &id).await?;
+    stored.encrypt_url(&store.outbound().secrets, registry_id, &id).await?;
     let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
         registry: registry_id.clone(),
         kind,
@@ -65,7 +64,7 @@ async fn encrypt(registry: &Registry, job: &Job) -> anyhow::Result<()> {
         condition: DocumentCondition::Replace(document.changed_index),
         jobs: vec![job.clone()],
     });
-    let response = registry.metadata.propose(Command::Repository(Box::new(put))).await?;
+    let response = store.metadata().propose(Command::Repository(Box::new(put))).await?;
     anyhow::ensure!(matches!(response, Response::DocumentStored { .. }), "refused: {response:?}");
     tracing::info!(%job, "encrypted the URL of a webhook");
     Ok(())

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster_core::state::rewind::MIN_REWIND_MS;
-use node_core::telemetry::log::now_ms;
+use runtime::wall_clock::now_ms;
 
 /// Wall clock that jumps ahead by a minute at most, so that setting the clock of a machine cannot make anything expire.
 #[derive(Clone, Copy, Debug)]

@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
+use auth::token::TokenError;
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
-use node_core::adapters::bucket::ObjectError;
-use node_core::adapters::secrets::SecretsError;
-use node_core::auth::token::TokenError;
-use node_core::registry::RegistryError;
-use node_core::registry::outbound::OutboundError;
-use node_core::registry::scan::{AdvisoryImportError, ScanError};
+use copies::bucket::ObjectError;
+use gates::scan::{AdvisoryImportError, ScanError};
+use member::secrets::SecretsError;
 use outgoing::{BucketError, RemoteError};
 use proto::lifecycle::LifecyclePolicyError;
+use store::RegistryError;
+use store::outbound::OutboundError;
 
 /// Reason why a restored cluster makes no backups.
 pub(crate) const RESTORED_SCHEDULE: &str = "this cluster was restored or recovered, and the schedule is that of the \

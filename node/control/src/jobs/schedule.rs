@@ -13,14 +13,12 @@ use cluster_core::record::{Job, JobRecord, NodeKind, NodeRecord, NodeState, Outc
 use cluster_core::state;
 use macros::boxed;
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::{RegistryError, propose_all};
 
-use crate::backup;
-use crate::dead_letter;
-use crate::imports;
 use crate::nodes::problems::ProblemMonitor;
 use crate::scans::vulndb;
-use node_core::registry::{RegistryError, propose_all};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use crate::{backup, dead_letter, imports};
 
 /// Shortest time between two checks, however often the state changes.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);

@@ -19,29 +19,23 @@ use cluster_core::state;
 use futures::FutureExt as _;
 use macros::boxed;
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use runtime::telemetry::metrics::{JobLabels, JobMetrics};
+use runtime::wall_clock::now_ms;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::backup;
-use crate::bucket;
-use crate::imports;
-use crate::integrations::export;
-use crate::integrations::external_scan;
-use crate::integrations::signing;
-use crate::integrations::webhook;
+use crate::integrations::{export, external_scan, signing, webhook};
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::lifecycle::job as lifecycle;
 use crate::nodes::readiness::ReadinessMonitor;
-use crate::replication::backfill;
-use crate::replication::{self, JobContext};
-use crate::scans::job as scan;
-use crate::scans::{matching, vulndb};
+use crate::replication::{self, JobContext, backfill};
+use crate::scans::{job as scan, matching, vulndb};
 use crate::storage::collection::GarbageCollection;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::{error_chain, now_ms};
-use node_core::telemetry::metrics::{JobLabels, JobMetrics};
+use crate::{backup, bucket, imports};
 
 /// Shortest time between two checks of the assigned runs, however often the state changes.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
@@ -85,7 +79,7 @@ impl Worker {
             }
         }
         let (clock, tasks) = (SteadyClock::new(), TaskTracker::new());
-        let changes = context.registry.metadata.changes();
+        let changes = context.images.store().metadata().changes();
         Self {
             node,
             readiness,
@@ -100,7 +94,7 @@ impl Worker {
     }
 
     fn assigned_runs(&self) -> Result<Vec<(Job, JobRun)>, JobError> {
-        let reader = self.context.registry.metadata.read_local()?;
+        let reader = self.context.images.store().metadata().read_local()?;
         let runs = state::job::current_runs(&reader)?.into_iter().filter(|(node, _)| *node == self.node);
         let mut assigned = Vec::new();
         for (_, job) in runs {
@@ -215,7 +209,7 @@ impl Run {
     /// Whether the job has failed at a full node, of which the leader did not know yet, while others have room. Not twice
     /// in a row: if the job comes back, its failures must count, so that it pauses.
     async fn belongs_elsewhere(&self) -> bool {
-        let reader = self.context.registry.metadata.read_local().ok();
+        let reader = self.context.images.store().metadata().read_local().ok();
         let record = reader.and_then(|reader| state::job::job(&reader, &self.job).ok()?);
         let is_back = record
             .is_none_or(|record| record.ended.last().is_some_and(|last| last.run.node == self.record.node));
@@ -228,42 +222,44 @@ impl Run {
         if !is_requested && matches!(self.job, Job::Collection | Job::BucketSweep) && !self.clocks_agree()? {
             return Err(JobError::ClockMismatch);
         }
-        let JobContext { registry, holdings, .. } = &self.context;
+        let JobContext { images, holdings, .. } = &self.context;
+        let (store, gates, upstreams) = (images.store(), images.gates(), images.upstreams());
         match &self.job {
             Job::Collection => {
                 // A person who starts the run vouches for the clocks.
                 let clock = (!is_requested).then_some(self.clock);
-                let collection = GarbageCollection { registry, holdings, clock, progress };
+                let collection = GarbageCollection { store, holdings, clock, progress };
                 collection.run(self.record.is_urgent).await
             }
             Job::Lifecycle(repository) => {
-                lifecycle::apply_policy(registry, repository, self.clock, progress).await
+                lifecycle::apply_policy(store, repository, self.clock, progress).await
             }
             Job::Replication(from, to) => {
                 replication::run(&self.context, (from, to), is_requested, progress).await
             }
             Job::Backfill(from, id) => backfill::run(&self.context, from, id, progress).await,
-            Job::Export(from, name) => export::run(registry, (from, name), is_requested, progress).await,
+            Job::Export(from, name) => export::run(upstreams, (from, name), is_requested, progress).await,
             Job::Import(into, name) => {
-                imports::job::run(registry, (into, name), is_requested, progress).await
+                imports::job::run(upstreams, (into, name), is_requested, progress).await
             }
-            Job::Matching => matching::match_all(registry, progress).await,
-            Job::Vulndb => vulndb::job::run(registry, is_requested, progress).await,
-            Job::Backup => backup::run(registry, progress).await,
-            Job::BucketBackup => bucket::backup::run(registry, is_requested, progress).await,
-            Job::BucketSweep => bucket::sweep::run(registry, progress).await,
-            Job::Scan(repository, digest) => scan::scan(registry, repository, digest).await,
+            Job::Matching => matching::match_all(gates, progress).await,
+            Job::Vulndb => vulndb::job::run(gates, is_requested, progress).await,
+            Job::Backup => backup::run(store, progress).await,
+            Job::BucketBackup => bucket::backup::run(store, is_requested, progress).await,
+            Job::BucketSweep => bucket::sweep::run(store, progress).await,
+            Job::Scan(repository, digest) => scan::scan(gates, repository, digest).await,
             Job::Scanner(from, name) => {
                 external_scan::run(&self.context, (from, name), is_requested, progress).await
             }
-            Job::Signing(from) => signing::sign(registry, from, progress).await,
-            Job::Webhook(from, name) => webhook::run(registry, (from, name), is_requested, progress).await,
+            Job::Signing(from) => signing::sign(gates, from, progress).await,
+            Job::Webhook(from, name) => webhook::run(store, (from, name), is_requested, progress).await,
         }
     }
 
     /// Returns whether this node's clock agrees with the log time, which comes from the leaders' clocks.
     fn clocks_agree(&self) -> Result<bool, JobError> {
-        Ok(self.context.registry.metadata.applied_log_time()?.abs_diff(now_ms()) <= MAX_CLOCK_DIFFERENCE_MS)
+        Ok(self.context.images.store().metadata().applied_log_time()?.abs_diff(now_ms())
+            <= MAX_CLOCK_DIFFERENCE_MS)
     }
 
     async fn report(&self) {
@@ -281,7 +277,7 @@ impl Run {
 
     async fn propose(&self, change: JobChange) {
         let command = JobCommand { job: self.job.clone(), change };
-        match self.context.registry.metadata.propose(Command::Job(Box::new(command))).await {
+        match self.context.images.store().metadata().propose(Command::Job(Box::new(command))).await {
             Ok(Response::JobRefused(refusal)) => {
                 tracing::debug!(
                     job = %self.job, number = self.record.number, ?refusal,

@@ -1,8 +1,8 @@
 //! Principals whose pulls do not count as a use of an image, such as scanners.
 
+use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;

@@ -1,33 +1,33 @@
 //! Applies the lifecycle policy of a repository.
 
-use super::plan;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
+use store::Store;
+use upstream::imports_of;
 
+use super::plan;
 use super::plan::{LifecycleCounts, RepositoryPlan, execute_steps};
 use crate::expired_tags::LIFECYCLE_AUTHOR;
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
-use node_core::registry::Registry;
-use node_core::registry::upstream::imports_of;
 
 /// Maximum number of images in one run. The next run continues.
 const MAX_IMAGES: usize = 10_000;
 
 /// Applies the policy to the images of `repository`, the oldest first.
 pub(crate) async fn apply_policy(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     clock: SteadyClock,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    plan::report_pulls_for_plan(registry).await;
-    let metadata = &registry.metadata;
+    plan::report_pulls_for_plan(store).await;
+    let metadata = store.metadata();
     let reader = metadata.read().await?;
     let kind = RepositoryDocument::LifecyclePolicy;
     let Some(document) = state::repository::document(&reader, repository, kind)? else {
@@ -46,7 +46,7 @@ pub(crate) async fn apply_policy(
     // expire images too early.
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
     drop(reader);
-    let plan = RepositoryPlan::new(registry, repository, policy, now_ms).await?;
+    let plan = RepositoryPlan::new(store, repository, policy, now_ms).await?;
     let mut steps = plan.steps();
     steps.truncate(MAX_IMAGES);
     let is_complete = steps.len() < MAX_IMAGES;
@@ -56,7 +56,7 @@ pub(crate) async fn apply_policy(
         progress.done.fetch_add(count as u64, Relaxed);
     };
     let LifecycleCounts { expired, archived, expired_images, archived_images, untagged, kept } =
-        execute_steps(registry, &steps, &LIFECYCLE_AUTHOR.into(), add_progress).await?;
+        execute_steps(store, &steps, &LIFECYCLE_AUTHOR.into(), add_progress).await?;
     let kept = kept.len();
     let mut summary = format!(
         "{expired_images} images expired, {archived_images} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"

@@ -11,6 +11,7 @@ pub mod pulls;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use auth::actor::Actor;
 use cluster_core::plan::lifecycle::{LifecycleDecision, LifecycleImage};
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
@@ -18,12 +19,12 @@ use macros::boxed;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
 use proto::digest::Digest;
 use proto::lifecycle::Action;
+use runtime::wall_clock::now_ms;
+use store::account_setting::parse_lifecycle_policy;
 
 use crate::names::tag_names;
 use crate::{Control, Error, Result};
 use cluster_core::command::removal::Removal;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::now_ms;
 use plan::{LifecycleCounts, LifecycleStep, RepositoryPlan, execute_steps};
 use proto::ecr::OperationName as Ecr;
 use proto::image_manifests::is_own_tag;
@@ -42,16 +43,14 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     let repository = control.repository(request.registry.as_deref(), &request.repository)?;
     let action = if request.apply.is_some() { Ecr::BatchDeleteImage } else { Ecr::GetLifecyclePolicyPreview };
     actor.require(action, &repository)?;
-    plan::report_pulls_for_plan(&control.registry).await;
+    plan::report_pulls_for_plan(&control.store).await;
     let reader = control.metadata.read().await?;
     if state::repository::repository(&reader, &repository)?.is_none() {
         return Err(Error::NoRepository);
     }
     // The stored policy was checked when it was set.
     let policy = match request.policy {
-        Some(text) => control
-            .registry
-            .parse_lifecycle_policy(&repository.registry, &text)?
+        Some(text) => parse_lifecycle_policy(&control.store, &repository.registry, &text)?
             .map_err(|error| error.explain(&text)),
         None => {
             let stored =
@@ -67,12 +66,13 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     let now_ms = now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let at_ms = request.apply.as_deref().map_or(Ok(now_ms), |id| plan_time(id, now_ms))?;
-    let plan = RepositoryPlan::new(&control.registry, &repository, policy, at_ms).await?;
+    let plan = RepositoryPlan::new(&control.store, &repository, policy, at_ms).await?;
     let reader = control.metadata.read_local()?;
     let freed_bytes = tokio::task::block_in_place(|| plan.freed_bytes(&reader, &repository))?;
     drop(reader);
     let mut document = plan_document(&plan, format!("{at_ms}-{}", plan.fingerprint()), freed_bytes);
-    document.accepts_usage_options = control.registry.accepts_usage_options(&repository.registry)?;
+    document.accepts_usage_options =
+        store::account_setting::accepts_usage_options(&control.store, &repository.registry)?;
     if let Some(id) = request.apply {
         if id != document.id {
             return Err(Error::conflict(
@@ -97,7 +97,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
             })
         })?;
         let LifecycleCounts { expired, archived, untagged, kept, .. } =
-            execute_steps(&control.registry, &steps, &actor.author(), |_| ()).await?;
+            execute_steps(&control.store, &steps, &actor.author(), |_| ()).await?;
         document.whole_images = Some(plan.whole_images(&kept));
         (document.expire, document.archive, document.untag, document.kept) =
             (expired, archived, untagged, kept.len() as u64);

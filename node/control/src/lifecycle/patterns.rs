@@ -1,13 +1,9 @@
 //! Lifecycle policies that new repositories get, by patterns of their names. They need the
 //! rights for creation templates, which can do the same, or `admin` on the pattern. Existing repositories are never changed here.
 
-use super::policies::{check_new, compared};
-use crate::access::delegation::Delegation;
-use crate::documents::{Document, Fields, JSON_FIELDS, Mode, Stored, stored_as_text};
-use crate::{Control, Error, Result};
+use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
 use proto::admin::setting::Difference;
 use proto::ecr::OperationName as Ecr;
@@ -17,6 +13,11 @@ use proto::repository_pattern::RepositoryPattern;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use super::policies::{check_new, compared};
+use crate::access::delegation::Delegation;
+use crate::documents::{Document, Fields, JSON_FIELDS, Mode, Stored, stored_as_text};
+use crate::{Control, Error, Result};
 
 const READ_ACTION: Ecr = Ecr::DescribeRepositoryCreationTemplates;
 
@@ -121,6 +122,6 @@ pub(crate) async fn patterns(
     }
     Ok(LifecyclePatterns {
         patterns: stored.into_iter().map(|Stored { id, value, .. }| (id.to_string(), value.0)).collect(),
-        accepts_usage_options: control.registry.accepts_usage_options(registry)?,
+        accepts_usage_options: store::account_setting::accepts_usage_options(&control.store, registry)?,
     })
 }

@@ -3,39 +3,34 @@
 //! `cluster_core::plan::lifecycle` makes the plan from the state at one log index. Apply checks again whether
 //! each image is unchanged, and asks for the reasons to keep it. Repeated commands have no effect.
 
-use std::collections::BTreeSet;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use cluster::StateReader;
 use cluster_core::command::Author;
+use cluster_core::command::removal::{KeepSettings, Planned, Removal, RemoveImage};
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::lifecycle::read_images;
 use cluster_core::plan::lifecycle::{
-    DueImage, DueTags, LifecycleDecision, LifecycleImage, due, due_tags, evaluate,
+    DueImage, DueTags, LifecycleDecision, LifecycleImage, due, due_tags, evaluate, read_images,
+    unpulled_since_ms,
 };
-use cluster_core::record::Change;
-use cluster_core::record::DocumentRecord;
+use cluster_core::record::{Cause, Change, DocumentRecord, Expiry};
+use cluster_core::state::image::{KeepReason, keep_reasons};
 use cluster_core::state::{self, StateResult};
+use futures::future::try_join_all;
 use proto::admin::lifecycle::PlannedImages;
 use proto::digest::{Algorithm, Digest};
-use proto::lifecycle::LifecyclePolicyError;
-use proto::lifecycle::{Action, Count, LifecyclePolicy};
+use proto::lifecycle::{Action, Count, LifecyclePolicy, LifecyclePolicyError};
 use proto::name::Tag;
 use proto::policy::Extensions;
 use proto::role::Role;
+use runtime::telemetry::log::error_chain;
+use store::account_setting::account_settings;
+use store::removal::remove;
+use store::{RegistryError, RegistryResult as Result, Store, keep_settings};
 use tokio::sync::Semaphore;
 
 use crate::expired_tags;
 use crate::freed_space::{FreedSpace, Scope};
-use cluster_core::command::removal::{KeepSettings, Planned, Removal, RemoveImage};
-use cluster_core::plan::lifecycle::unpulled_since_ms;
-use cluster_core::record::{Cause, Expiry};
-use cluster_core::state::image::{KeepReason, keep_reasons};
-use futures::future::try_join_all;
-use node_core::registry::Registry;
-use node_core::registry::keep_settings;
-use node_core::registry::{RegistryError, RegistryResult as Result};
-use node_core::telemetry::log::error_chain;
 
 /// Number of images that are expired or archived in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_STEPS: usize = 8;
@@ -43,8 +38,8 @@ const PAGE_SIZE: usize = 1000;
 
 /// Reports the latest pulls at this node, so that the next plan knows them. A failure is only logged: a cluster with
 /// full disks refuses the report, and must still be able to delete images.
-pub(crate) async fn report_pulls_for_plan(registry: &Registry) {
-    if let Err(error) = registry.pulls.report(&registry.metadata).await {
+pub(crate) async fn report_pulls_for_plan(store: &Store) {
+    if let Err(error) = store.pulls().report(store.metadata()).await {
         tracing::warn!(reason = %error_chain(&error), "a lifecycle plan lacks the latest pulls at this node");
     }
 }
@@ -74,16 +69,16 @@ impl RepositoryPlan {
     /// Waits for earlier plans, then makes a plan for the time `at_ms`. If the future is dropped, a computation that
     /// has begun still runs to its end.
     pub(crate) async fn new(
-        registry: &Registry,
+        store: &Store,
         repository: &RepositoryId,
         policy: LifecyclePolicy,
         at_ms: u64,
     ) -> Result<Self> {
         // The semaphore is never closed.
         let permit = PLAN_PERMIT.acquire().await;
-        let is_strict = registry.account_settings(&repository.registry)?.is_strict;
+        let is_strict = account_settings(store, &repository.registry)?.is_strict;
         let (reader, repository, recalls) =
-            (registry.metadata.read().await?, repository.clone(), registry.recalls.clone());
+            (store.metadata().read().await?, repository.clone(), store.recalls().clone());
         let work = move || {
             let _permit = permit;
             let mut images = read_images(&reader, &repository)?;
@@ -284,7 +279,7 @@ pub(crate) struct LifecycleStep {
 /// Expires and archives images in this order, on behalf of `by`. Calls `on_progress` with the number of steps after
 /// each batch. If the future is dropped, finished commands keep their effect.
 pub(crate) async fn execute_steps(
-    registry: &Registry,
+    store: &Store,
     steps: &[LifecycleStep],
     by: &Author,
     on_progress: impl Fn(usize),
@@ -292,7 +287,7 @@ pub(crate) async fn execute_steps(
     let (mut counts, mut gone) = (LifecycleCounts::default(), BTreeSet::<Digest>::new());
     for batch in steps.chunks(MAX_CONCURRENT_STEPS) {
         let results =
-            try_join_all(batch.iter().map(|step| registry.remove(step.command.clone(), Some(by)))).await?;
+            try_join_all(batch.iter().map(|step| remove(store, step.command.clone(), Some(by)))).await?;
         for (LifecycleStep { priority, command, images }, result) in batch.iter().zip(results) {
             let RemoveImage { repository, removal, image, parts, .. } = command;
             let digest = image.as_ref().map(|image| tracing::field::display(image.digest));
@@ -302,7 +297,7 @@ pub(crate) async fn execute_steps(
             });
             // A cluster with full disks refuses the record, and must still be able to delete images.
             if *removal != Removal::Archive
-                && let Err(error) = expired_tags::record(&registry.metadata, repository, &removed).await
+                && let Err(error) = expired_tags::record(store.metadata(), repository, &removed).await
             {
                 let reason = error_chain(&error);
                 tracing::warn!(%repository, digest, reason, "cannot record expired tags: their import may not bring them back");

@@ -1,5 +1,6 @@
 //! Reads, sets and deletes the lifecycle policy of a repository.
 
+use auth::actor::Actor;
 use cluster_core::access::Resource;
 use cluster_core::access::policy::Tags;
 use cluster_core::command::repository::{RepositoryCommand, RepositoryRefusal};
@@ -7,7 +8,6 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, Outcome, RepositoryDocument};
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
 use proto::admin::setting::Difference;
 use proto::ecr::OperationName as Ecr;
@@ -17,6 +17,7 @@ use proto::policy::Extensions;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use store::account_setting::parse_lifecycle_policy;
 
 use crate::documents::{JSON_FIELDS, compare};
 use crate::names::read_repository;
@@ -92,7 +93,7 @@ pub(crate) fn check_new(
     repository: Option<&RepositoryId>,
     text: &str,
 ) -> Result<()> {
-    let policy = control.registry.parse_lifecycle_policy(registry, text)??;
+    let policy = parse_lifecycle_policy(&control.store, registry, text)??;
     let resource = repository.map_or_else(|| Resource::from(registry), Resource::from);
     let for_tagged = policy.rules().iter().filter(|rule| rule.selection.tags != TagStatus::Untagged);
     for action in for_tagged.filter_map(|rule| rule.action) {

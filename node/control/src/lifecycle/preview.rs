@@ -3,31 +3,31 @@
 //! The state holds the policy and the time of the preview. The node that receives a request computes the result, one
 //! preview at a time, and caches it for the requests of further pages.
 
-use cluster_core::command::image::ImageIdentifier;
-use macros::boxed;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use super::plan::RepositoryPlan;
+use auth::actor::Actor;
 use cluster_core::command::RepositoryCommand;
+use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RepositoryDocument, StorageClass};
 use cluster_core::state;
 use lru::LruCache;
-use node_core::auth::actor::Actor;
-use node_core::registry::Registry;
-use node_core::registry::RegistryError;
-use node_core::telemetry::log::now_ms;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::lifecycle::{Action, LifecyclePolicy};
 use proto::name::Tag;
 use proto::policy::Extensions;
+use runtime::wall_clock::now_ms;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use store::account_setting::parse_lifecycle_policy;
+use store::{RegistryError, Store};
 use tokio::sync::Semaphore;
 
+use super::plan::RepositoryPlan;
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::read_repository;
 use crate::{Control, Result};
@@ -124,7 +124,7 @@ pub async fn start(
     actor.require(Ecr::StartLifecyclePolicyPreview, repository)?;
     let (policy, is_without_roles) = match policy {
         Some(text) => {
-            control.registry.parse_lifecycle_policy(&repository.registry, text)??;
+            parse_lifecycle_policy(&control.store, &repository.registry, text)??;
             (text.to_owned(), false)
         }
         None => {
@@ -177,12 +177,8 @@ pub async fn get(
         _ if age_ms > VALIDITY_MS => Outcome::Expired,
         Err(_) => Outcome::Failed,
         Ok(policy) => {
-            let rows = rows(
-                &control.registry,
-                repository,
-                policy.with_roles(!preview.is_without_roles),
-                preview.at_ms,
-            );
+            let rows =
+                rows(&control.store, repository, policy.with_roles(!preview.is_without_roles), preview.at_ms);
             Outcome::Complete(cache.get((repository.clone(), stored.changed_index), rows).await?)
         }
     };
@@ -190,12 +186,12 @@ pub async fn get(
 }
 
 async fn rows(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     policy: LifecyclePolicy,
     at_ms: u64,
 ) -> Result<Vec<Row>, RegistryError> {
-    let plan = RepositoryPlan::new(registry, repository, policy, at_ms).await?;
+    let plan = RepositoryPlan::new(store, repository, policy, at_ms).await?;
     let rows = plan.due().into_iter().map(|due| Row {
         digest: due.image.digest,
         tags: due.image.tags.clone(),

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use cluster_core::command::image::Pull;
 use cluster_core::record::Traffic;
+use copies::exchange::BlobServer;
 use macros::boxed;
 use peer::exchange::PeerLocality;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use store::Store;
 use tokio::time::Instant;
-
-use node_core::adapters::exchange::BlobServer;
-use node_core::registry::Registry;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::error_chain;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Shortest time between two records of the traffic of edges. Each record travels to all edges.
@@ -25,7 +24,7 @@ const EDGE_TRAFFIC_INTERVAL: Duration = Duration::from_secs(600);
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct PullReporter {
-    registry: Registry,
+    store: Store,
     /// Exists only while pulls wait for a report.
     file: PathBuf,
     /// Present text of the file.
@@ -46,7 +45,7 @@ impl PeriodicTask for PullReporter {
     async fn run_once(&mut self) -> TaskResult {
         self.save();
         if Instant::now() >= self.due {
-            match self.registry.pulls.report(&self.registry.metadata).await {
+            match self.store.pulls().report(self.store.metadata()).await {
                 // Usual at an edge that is cut off. The file keeps the pulls.
                 Err(error) => tracing::debug!(reason = %error_chain(&error), "cannot report pulls"),
                 Ok(_) => self.due = Instant::now() + REPORT_INTERVAL,
@@ -59,7 +58,7 @@ impl PeriodicTask for PullReporter {
     async fn on_stop(&mut self) {
         // The process may end before the last report does.
         self.save();
-        if self.registry.pulls.report(&self.registry.metadata).await.is_ok() {
+        if self.store.pulls().report(self.store.metadata()).await.is_ok() {
             self.save();
         }
     }
@@ -67,17 +66,17 @@ impl PeriodicTask for PullReporter {
 
 impl PullReporter {
     /// Takes over the pulls that an earlier process left in `file`. Blocks.
-    pub fn new(registry: Registry, file: PathBuf) -> Self {
+    pub fn new(store: Store, file: PathBuf) -> Self {
         let saved = std::fs::read_to_string(&file).unwrap_or_default();
-        saved.lines().filter_map(parse_pull).for_each(|pull| registry.pulls.add(pull));
+        saved.lines().filter_map(parse_pull).for_each(|pull| store.pulls().add(pull));
         let due = Instant::now() + if saved.is_empty() { REPORT_INTERVAL } else { Duration::ZERO };
-        Self { registry, file, saved, due }
+        Self { store, file, saved, due }
     }
 
     /// Writes the unreported pulls to the file, unless it has them already.
     fn save(&mut self) {
         tokio::task::block_in_place(|| {
-            let Ok(pulls) = self.registry.pulls.unreported(&self.registry.metadata) else { return };
+            let Ok(pulls) = self.store.pulls().unreported(self.store.metadata()) else { return };
             let line = |Pull { repository, digest, at_ms }| format!("{repository} {digest} {at_ms}\n");
             let text: String = pulls.into_iter().map(line).collect();
             if text != self.saved {
@@ -93,7 +92,7 @@ impl PullReporter {
 }
 
 pub struct TrafficReporter {
-    registry: Registry,
+    store: Store,
     /// Server of blobs for other nodes, which counts the bytes that it sends.
     server: Arc<BlobServer>,
     /// Bytes of `server` that the meter has already.
@@ -125,14 +124,14 @@ impl PeriodicTask for TrafficReporter {
 }
 
 impl TrafficReporter {
-    pub fn new(registry: Registry, server: Arc<BlobServer>) -> Self {
-        Self { registry, server, counted: Traffic::default(), edges_recorded: None }
+    pub fn new(store: Store, server: Arc<BlobServer>) -> Self {
+        Self { store, server, counted: Traffic::default(), edges_recorded: None }
     }
 
     async fn report(&mut self) {
         if self.edges_recorded.is_none_or(|at| at.elapsed() >= EDGE_TRAFFIC_INTERVAL) {
-            for (repository, traffic) in self.registry.metadata.take_edge_traffic() {
-                self.registry.meter.record(repository.as_ref(), traffic);
+            for (repository, traffic) in self.store.metadata().take_edge_traffic() {
+                self.store.meter().record(repository.as_ref(), traffic);
                 self.edges_recorded = Some(Instant::now());
             }
         }
@@ -143,9 +142,9 @@ impl TrafficReporter {
             ..sent
         };
         self.counted = sent;
-        self.registry.meter.record(None, new_traffic);
+        self.store.meter().record(None, new_traffic);
         // Usual at an edge that is cut off.
-        if let Err(error) = self.registry.meter.report(&self.registry.metadata).await {
+        if let Err(error) = self.store.meter().report(self.store.metadata()).await {
             tracing::debug!(reason = %error_chain(&error), "cannot report traffic");
         }
     }

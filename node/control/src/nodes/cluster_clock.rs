@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use cluster::{Metadata, ReadError};
 use macros::boxed;
-use node_core::authority::edge::Edge;
-use node_core::cluster_clock::ClusterClock;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use member::authority::edge::Edge;
+use runtime::cluster_clock::ClusterClock;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A larger difference between the clocks is logged as a warning. Nodes of older releases refuse tokens if the

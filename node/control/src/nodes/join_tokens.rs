@@ -1,11 +1,14 @@
 //! Tokens with which nodes join the cluster.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::node::CreateJoinToken;
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::record::{JoinTokenRecord, NodeKind};
 use cluster_core::state;
+use gates::scan::ADVISORIES_REPOSITORY;
 use macros::boxed;
+use member::join::token_members;
 use proto::admin::{self, IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevoked, JoinTokens};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
@@ -17,9 +20,6 @@ use crate::names::kind_document;
 use crate::nodes::tls_names;
 use crate::random::random;
 use crate::{Control, Error, Result};
-use node_core::adapters::join::token_members;
-use node_core::auth::actor::Actor;
-use node_core::registry::scan::ADVISORIES_REPOSITORY;
 
 /// Maximum lifetime of a token in seconds.
 const MAX_TTL: u64 = 7 * 24 * 3600;

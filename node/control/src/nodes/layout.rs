@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::node::{ChangeLayout, PlacementChange};
@@ -18,7 +19,6 @@ use proto::admin::{
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::find_node;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
 
 /// Maximum number of changes in one plan.
 const MAX_CHANGES: usize = 256;

@@ -1,11 +1,11 @@
 //! Lets another voter lead the cluster, for example before the machine of the leader is repaired. Only the leader can
 //! do this.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::{LeadershipTransferQuery, Node};
 use proto::identity::NodeId;
 

@@ -14,12 +14,11 @@ use cluster_core::plan::voters::{self, NodeStatus, Plan, VoterStatus};
 use cluster_core::record::{NodeKind, NodeRecord, NodeState};
 use cluster_core::state;
 use macros::boxed;
+use member::secrets::{SecretStore, SecretsError};
 use proto::identity::NodeId;
-
-use node_core::adapters::secrets::{SecretStore, SecretsError};
-use node_core::registry::RegistryError;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::error_chain;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use store::RegistryError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time without progress after which a node is no longer a home. Enough for a restart or a kernel update.

@@ -25,6 +25,7 @@ use crate::names::{NO_NODE, find_node};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::node::Removal;
@@ -33,9 +34,8 @@ use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
 use macros::boxed;
 use proto::absence::ExpectedAbsence;
-use proto::admin::NodeReport;
 use proto::admin::edge_report::EdgeReport;
-use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
+use proto::admin::{Node, NodeLabelChange, NodeReport, Nodes, VotePin, VotePinRequest};
 use proto::identity::NodeId;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -43,7 +43,6 @@ use serde::Deserialize;
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, Error, Result};
 use cluster_view::ClusterView;
-use node_core::auth::actor::Actor;
 
 /// Time limit for the leader to remove the vote of a removed node.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);

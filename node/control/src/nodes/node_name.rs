@@ -6,8 +6,8 @@ use cluster::Metadata;
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::state;
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::identity::{NodeId, NodeName};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
 use cluster_core::readiness::VolumeState;
 use macros::boxed;
-use node_core::cluster_clock::ClusterClock;
-use node_core::registry::Registry;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::open_files;
+use runtime::cluster_clock::ClusterClock;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::open_files;
 use tokio::time::timeout;
+use upstream::Upstreams;
 
 use crate::certificates::NodeCertificate;
 use crate::nodes::network;
@@ -20,7 +20,7 @@ use crate::nodes::readiness::ReadinessMonitor;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct NodeReporter {
-    registry: Registry,
+    upstreams: Upstreams,
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
     certificate: Option<Arc<NodeCertificate>>,
@@ -42,7 +42,10 @@ impl PeriodicTask for NodeReporter {
         // A disk that does not respond must not hold up the rest of the report.
         let usage = match self.readiness.latest().volume {
             VolumeState::Unresponsive => None,
-            _ => timeout(POLL_INTERVAL, self.registry.blobs.disk_usage()).await.ok().and_then(Result::ok),
+            _ => timeout(POLL_INTERVAL, self.upstreams.store().blobs().disk_usage())
+                .await
+                .ok()
+                .and_then(Result::ok),
         };
         let _ = timeout(POLL_INTERVAL, tokio::task::spawn_blocking(open_files::measure)).await;
         let disk = self.readiness.latest().free_bytes.map(|free_bytes| {
@@ -51,20 +54,20 @@ impl PeriodicTask for NodeReporter {
             let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
             DiskReport { free_bytes, full_ms, usage }
         });
-        self.registry.metadata.set_report(NodeReport {
+        self.upstreams.store().metadata().set_report(NodeReport {
             disk,
             certificate: self.certificate.as_ref().and_then(|certificate| certificate.of_files()?.report()),
             certificate_failure: self.certificate.as_ref().and_then(|certificate| certificate.failure()),
             clock_seconds_ahead: Some(self.clock.seconds_ahead()),
             fetches: self.running_fetches(),
-            deltas: self.registry.copies.fetches.connect().deltas.metrics.savings(),
-            network: network::report(&self.registry),
+            deltas: self.upstreams.store().copies().fetches.connect().deltas.metrics.savings(),
+            network: network::report(self.upstreams.store()),
             exhausted_file_limit: open_files::exhausted_limit(),
-            differs_from_leader: self.registry.metadata.differs_from_leader(),
+            differs_from_leader: self.upstreams.store().metadata().differs_from_leader(),
             cannot_store: !self.readiness.latest().can_store(),
-            bucket_failure: self.registry.copies.bucket().failure(),
-            stuck_tags: self.registry.upstreams.watch_metrics().stuck.lock().clone(),
-            crowded_cache: self.registry.upstreams.crowded().as_ref().map(ToString::to_string),
+            bucket_failure: self.upstreams.store().copies().bucket().failure(),
+            stuck_tags: self.upstreams.watch_metrics().stuck.lock().clone(),
+            crowded_cache: self.upstreams.store().evictions().crowded().as_ref().map(ToString::to_string),
         });
         Ok(())
     }
@@ -72,17 +75,17 @@ impl PeriodicTask for NodeReporter {
 
 impl NodeReporter {
     pub fn new(
-        registry: Registry,
+        upstreams: Upstreams,
         readiness: Arc<ReadinessMonitor>,
         clock: Arc<ClusterClock>,
         certificate: Option<Arc<NodeCertificate>>,
     ) -> Self {
         let (started, disk_history) = (Instant::now(), DiskHistory::default());
-        Self { registry, readiness, clock, certificate, started, disk_history }
+        Self { upstreams, readiness, clock, certificate, started, disk_history }
     }
 
     fn running_fetches(&self) -> Vec<RunningFetch> {
-        let fetches = &self.registry.copies.fetches;
+        let fetches = &self.upstreams.store().copies().fetches;
         let running = fetches.progress(MAX_FETCHES).into_iter();
         let report = running.map(|progress| RunningFetch {
             digest: progress.blob.digest,

@@ -18,14 +18,15 @@ use cluster_core::readiness::{MIN_FREE_BYTES, MetadataState};
 use cluster_core::record::NodeRecord;
 use cluster_core::state;
 use cluster_core::state::principal::password_expiry::{LinkedPassword, linked_passwords};
+use gates::Gates;
 use macros::boxed;
-use node_core::cluster_clock::ClusterClock;
-use node_core::registry::{Registry, RegistryError};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::metrics::ProblemMetrics;
 use parking_lot::Mutex;
 use proto::admin::Health;
 use proto::identity::NodeId;
+use runtime::cluster_clock::ClusterClock;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::metrics::ProblemMetrics;
+use store::RegistryError;
 
 use crate::backup::CurrentSchedule;
 use crate::edges::reports::Fleet;
@@ -39,7 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct ProblemMonitor {
-    registry: Registry,
+    gates: Gates,
     pub fleet: Fleet,
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
@@ -58,14 +59,14 @@ pub struct ProblemMonitor {
 
 impl ProblemMonitor {
     pub fn new(
-        registry: Registry,
+        gates: Gates,
         readiness: Arc<ReadinessMonitor>,
         clock: Arc<ClusterClock>,
         metrics: ProblemMetrics,
         fleet: Fleet,
     ) -> Self {
         let monitor = Self {
-            registry,
+            gates,
             fleet,
             readiness,
             clock,
@@ -78,14 +79,14 @@ impl ProblemMonitor {
             passwords: Mutex::default(),
         };
         // An edge does not check regularly, so it has no metrics.
-        if monitor.registry.edge.is_none() {
+        if monitor.gates.store().edge().is_none() {
             monitor.update_metrics();
         }
         monitor
     }
 
     async fn check(&self) -> Result<(), RegistryError> {
-        let statuses = self.registry.metadata.member_statuses(STATUS_TIMEOUT).await;
+        let statuses = self.gates.store().metadata().member_statuses(STATUS_TIMEOUT).await;
         let node = self.readiness.latest();
         // A removed node no longer learns what happens in the cluster.
         if node.is_removed || node.is_stopping {
@@ -99,7 +100,7 @@ impl ProblemMonitor {
         self.metrics.set_health(health);
         let changes = self.history.lock().update(problems, facts.now_ms);
         self.update_metrics();
-        if self.registry.metadata.status().role == Role::Leader {
+        if self.gates.store().metadata().status().role == Role::Leader {
             log_changes(changes);
         }
         Ok(())
@@ -119,7 +120,7 @@ impl ProblemMonitor {
 
     /// Reads the counts from the state of this node. Cancel-safe.
     pub(crate) async fn counts(&self) -> Result<StateCounts, RegistryError> {
-        let (metadata, now_ms) = (self.registry.metadata.clone(), self.clock.now_ms());
+        let (metadata, now_ms) = (self.gates.store().metadata().clone(), self.clock.now_ms());
         let counts = tokio::task::spawn_blocking(move || StateCounts::read(&metadata, now_ms));
         counts.await.map_err(|_| RegistryError::Unexpected)?
     }
@@ -142,7 +143,7 @@ impl ProblemMonitor {
         has_quorum: bool,
         counts: &StateCounts,
     ) -> Result<ClusterFacts, RegistryError> {
-        let (metadata, now_ms) = (&self.registry.metadata, self.clock.now_ms());
+        let (metadata, now_ms) = (self.gates.store().metadata(), self.clock.now_ms());
         let reader = metadata.read_local()?;
         let nodes = state::node::nodes(&reader)?;
         let voters = metadata.members().borrow().voters.clone();
@@ -171,7 +172,7 @@ impl ProblemMonitor {
         Ok(ClusterFacts {
             now_ms,
             has_quorum,
-            is_observed_by_edge: self.registry.edge.is_some(),
+            is_observed_by_edge: self.gates.store().edge().is_some(),
             quorum: voters.len() / 2 + 1,
             nodes,
             edges,
@@ -185,9 +186,9 @@ impl ProblemMonitor {
             incomplete_imports: counts.incomplete_imports.clone(),
             paused_by_restore: counts.paused_by_restore.clone(),
             expiring_robots: counts.expiring_robots.clone(),
-            scanning: scanning_facts(&self.registry, &reader)?,
+            scanning: scanning_facts(&self.gates, &reader)?,
             backups: scheduled_backups(&reader)?,
-            bucket: counts.bucket.clone().filter(|_| self.registry.edge.is_none()),
+            bucket: counts.bucket.clone().filter(|_| self.gates.store().edge().is_none()),
         })
     }
 
@@ -203,7 +204,7 @@ impl ProblemMonitor {
 
     /// Asks all nodes, and returns by how much the cluster's time is ahead of the clocks of most voters, if it is.
     pub(crate) async fn time_ahead_ms(&self) -> Result<Option<u64>, RegistryError> {
-        let statuses = self.registry.metadata.member_statuses(STATUS_TIMEOUT).await;
+        let statuses = self.gates.store().metadata().member_statuses(STATUS_TIMEOUT).await;
         Ok(self.facts(&statuses, true, &self.counts().await?)?.time_ahead_ms())
     }
 
@@ -226,7 +227,7 @@ impl ProblemMonitor {
         now_ms: u64,
     ) -> BTreeMap<NodeId, u64> {
         // An edge asks the full nodes only when a user wants its status, which can be long before its last contact.
-        let cut_off = self.registry.edge.as_ref().filter(|edge| edge.is_cut_off());
+        let cut_off = self.gates.store().edge().filter(|edge| edge.is_cut_off());
         let contact_ms = cut_off.map_or(0, |edge| now_ms.saturating_sub(edge.age().as_millis() as u64));
         let mut last_responses = self.last_responses.lock();
         let last_response = |node: &NodeId| {
@@ -264,7 +265,7 @@ impl PeriodicTask for ProblemCheck {
     const RUNS_ON: RunsOn = RunsOn::FullNodes;
 
     fn interval(&self) -> Duration {
-        self.0.registry.metadata.full_node_poll_interval(POLL_INTERVAL)
+        self.0.gates.store().metadata().full_node_poll_interval(POLL_INTERVAL)
     }
 
     #[boxed]

@@ -11,14 +11,15 @@ use cluster_core::readiness::{self, EdgeFacts, MetadataState, NodeFacts, Obstacl
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
-use node_core::authority::Authority;
+use member::authority::Authority;
+use node_core::forwarder::RequestForwarder;
 use parking_lot::Mutex;
+use runtime::data_dir::DataDirPresence;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
+use store::Store;
+use store::upload_nodes::upload_nodes;
 
 use crate::nodes::network;
-use node_core::adapters::request_forwarder::RequestForwarder;
-use node_core::data_dir::DataDirPresence;
-use node_core::registry::Registry;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
 
 /// Time between two observations. Longer in large clusters, since each of them asks the leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -29,7 +30,7 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct ReadinessMonitor {
     authority: Authority,
-    registry: Registry,
+    store: Store,
     forwarder: RequestForwarder,
     data_dir: DataDirPresence,
     /// Whether the node is shutting down.
@@ -42,7 +43,7 @@ pub struct ReadinessMonitor {
 impl ReadinessMonitor {
     pub fn new(
         authority: Authority,
-        registry: Registry,
+        store: Store,
         forwarder: RequestForwarder,
         data_dir: DataDirPresence,
         stopping: Arc<AtomicBool>,
@@ -51,7 +52,7 @@ impl ReadinessMonitor {
         // Before the first observation, no leader has confirmed anything.
         let latest = NodeFacts { metadata: MetadataState::NoQuorum, ..NodeFacts::default() };
         let (latest, lacks_quorum) = (Mutex::new(latest), Arc::new(AtomicBool::new(true)));
-        Self { authority, registry, forwarder, data_dir, stopping, tasks, latest, lacks_quorum }
+        Self { authority, store, forwarder, data_dir, stopping, tasks, latest, lacks_quorum }
     }
 
     /// Returns the flag for [`crate::NodeServices::lacks_quorum`], which each observation updates.
@@ -79,20 +80,20 @@ impl ReadinessMonitor {
     #[boxed]
     pub async fn observe_locally(&self) -> NodeFacts {
         let (volume, free_bytes) = self.observe_volume().await;
-        let edge = match &self.registry.edge {
+        let edge = match self.store.edge() {
             Some(edge) => Some(EdgeFacts {
                 answers_pulls: self.authority.accepts_logins().await,
                 stores_pushes: edge.accepts_pushes(),
             }),
             None => None,
         };
-        let is_leader_disk_low = self.registry.metadata.is_leader_disk_low();
+        let is_leader_disk_low = self.store.metadata().is_leader_disk_low();
         NodeFacts {
             is_removed: self.authority.is_removed(),
             is_forming: self.is_forming(),
             is_leader_disk_low,
             // An unreadable state is an obstacle of its own.
-            lacks_peers: network::lacks_peers(&self.registry).unwrap_or(false),
+            lacks_peers: network::lacks_peers(&self.store).unwrap_or(false),
             volume,
             free_bytes,
             edge,
@@ -105,14 +106,14 @@ impl ReadinessMonitor {
         let mut facts = *self.latest.lock();
         facts.is_stopping = self.stopping.load(Ordering::Relaxed);
         facts.has_dead_task = self.tasks.has_dead_task();
-        if self.registry.metadata.has_crashed() {
+        if self.store.metadata().has_crashed() {
             facts.metadata = MetadataState::Crashed;
         }
         facts
     }
 
     async fn observe_metadata(&self) -> MetadataState {
-        let metadata = &self.registry.metadata;
+        let metadata = self.store.metadata();
         if metadata.has_crashed() {
             return MetadataState::Crashed;
         }
@@ -122,7 +123,7 @@ impl ReadinessMonitor {
         if metadata.waits_for_space() {
             return MetadataState::DiskFull;
         }
-        if self.registry.edge.is_some() {
+        if self.store.edge().is_some() {
             // An edge follows any full node. Hundreds of edges must not ask the leader for this.
             let has_leader = metadata.has_leader().await;
             return match metadata.status().role {
@@ -141,7 +142,7 @@ impl ReadinessMonitor {
 
     /// Returns the state of the volume, and the bytes that uploads can still get.
     async fn observe_volume(&self) -> (VolumeState, Option<u64>) {
-        let (data_dir, blobs) = (self.data_dir.clone(), &self.registry.blobs);
+        let (data_dir, blobs) = (self.data_dir.clone(), self.store.blobs());
         let checks = async {
             let is_in_place = tokio::task::spawn_blocking(move || data_dir.is_in_place()).await;
             (is_in_place.unwrap_or(false), blobs.available_bytes().await.ok())
@@ -159,9 +160,9 @@ impl ReadinessMonitor {
     /// Whether pushes through this node work although its disk is full: enough other nodes to hold all copies of a push
     /// say that they have room.
     async fn has_room_elsewhere(&self) -> bool {
-        let layout = || state::node::layout(&self.registry.metadata.read_local().ok()?).ok()?;
+        let layout = || state::node::layout(&self.store.metadata().read_local().ok()?).ok()?;
         let needed = Required::at_push(&layout().unwrap_or_default()).copies.max(1);
-        let replies = self.registry.upload_nodes().into_iter().map(|node| async move {
+        let replies = upload_nodes(&self.store).into_iter().map(|node| async move {
             tokio::time::timeout(ROOM_TIMEOUT, self.forwarder.takes_uploads(node)).await.unwrap_or(false)
         });
         join_all(replies).await.into_iter().filter(|has_room| *has_room).count() >= needed as usize
@@ -169,7 +170,7 @@ impl ReadinessMonitor {
 
     /// Whether the cluster still waits for planned nodes.
     fn is_forming(&self) -> bool {
-        let reader = self.registry.metadata.read_local().ok();
+        let reader = self.store.metadata().read_local().ok();
         let cluster = reader.and_then(|reader| state::cluster::cluster(&reader).ok()?);
         cluster.is_some_and(|cluster| cluster.is_incomplete)
     }
@@ -194,7 +195,7 @@ impl PeriodicTask for ReadinessCheck {
 
     fn interval(&self) -> Duration {
         // Only full nodes send requests for this check.
-        self.monitor.registry.metadata.full_node_poll_interval(POLL_INTERVAL)
+        self.monitor.store.metadata().full_node_poll_interval(POLL_INTERVAL)
     }
 
     #[boxed]

@@ -18,11 +18,10 @@ use cluster_core::format_level::{FLOOR, SupportedLevels};
 use cluster_core::incarnation::{is_outdated, start_count};
 use cluster_core::state;
 use macros::boxed;
+use member::address_gossip::{AddressGossip, GossipResult};
 use proto::identity::NodeId;
+use runtime::data_dir::{is_former_member, mark_former_member, mark_removed};
 use tokio_util::sync::CancellationToken;
-
-use node_core::adapters::address_gossip::{AddressGossip, GossipResult};
-use node_core::data_dir::{is_former_member, mark_former_member, mark_removed};
 
 /// Time between checks whether another start has replaced this one.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,8 +1,8 @@
 //! Lets one node take the place of another.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::{Node, NodeKind, NodeReplacement, NodeState, RaftRole, VotePin, VotePinRequest};
 
 use super::{describe_node, drain, pin};

@@ -1,16 +1,17 @@
 //! Reads the blob counts, failed jobs, incomplete exports and expiring robot tokens that the cluster's status shows. The
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
-use crate::backup::resume::waiting_jobs;
-use crate::{bucket, dead_letter, imports};
 use cluster::Metadata;
 use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport, IncompleteImport};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
-use node_core::registry::RegistryError;
 use proto::admin::bucket::BucketSummary;
 use proto::admin::integration::DeadLetter;
+use store::RegistryError;
+
+use crate::backup::resume::waiting_jobs;
+use crate::{bucket, dead_letter, imports};
 
 #[derive(Clone, Debug)]
 pub(crate) struct StateCounts {

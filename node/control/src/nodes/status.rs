@@ -1,28 +1,27 @@
 //! Whether writes work, how many nodes may fail, and which copies are missing.
 
-use cluster_core::durability::Required;
-use cluster_core::plan::voters::group_size;
-use cluster_core::record::{NodeKind, NodeState, VoterPin};
-use macros::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
+use cluster_core::durability::Required;
 use cluster_core::plan::problems::{Problem, health};
+use cluster_core::plan::voters::group_size;
 use cluster_core::readiness::NodeFacts;
-use cluster_core::record::format_cluster_id;
+use cluster_core::record::{NodeKind, NodeState, VoterPin, format_cluster_id};
 use cluster_core::{readiness, state};
+use macros::boxed;
 use proto::admin::edges::EdgeCounts;
 use proto::admin::{ClusterProblem, Status};
 use proto::identity::{NodeId, Region};
+use store::host_names::HostNames;
 
 use crate::nodes::cluster_view::ClusterView;
 use crate::nodes::problems::ProblemMonitor;
 use crate::nodes::readiness::{ReadinessMonitor, lines};
 use crate::repositories::regions;
 use crate::{Control, Freshness, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::host_names::HostNames;
 
 /// Longest time that a page of the console waits for the leader, so that it appears within a second.
 const CONSOLE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -85,12 +84,12 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         copies_wanted: u64::from(layout.wanted_copies()),
         blobs_with_too_few_copies: counts.blobs.all,
         region_losses: regions::losses(reader, &nodes, stops_writes)?,
-        host_names: Some(HostNames::read(reader)?.with(&control.registry.host_names).into_vec()),
+        host_names: Some(HostNames::read(reader)?.with(control.store.host_names()).into_vec()),
         blobs_in_one_region: counts.blobs_in_one_region,
         is_recounting: state::copies::is_recounting(reader)?,
         voters_responding: healthy_zones.len() as u64,
         zone_spare,
-        contact_age_seconds: control.registry.edge.as_ref().map(|edge| edge.age().as_secs()),
+        contact_age_seconds: control.store.edge().map(|edge| edge.age().as_secs()),
         clock_seconds_ahead: control.node.authenticator.tokens.clock.seconds_ahead(),
         level: state::node::level(reader)?,
         nodes: nodes.iter().map(|(node, record)| view.health(*node, record)).collect(),

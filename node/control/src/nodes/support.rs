@@ -1,10 +1,10 @@
 //! Settings, metrics and the last lines of the log of a node, without secrets. Works without a quorum.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::recent_lines;
 use proto::admin::support::SupportReport;
 use proto::identity::NodeId;
+use runtime::telemetry::log::recent_lines;
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, Response};
 use cluster_core::state::rewind::MIN_REWIND_MS;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::now_ms;
 use proto::admin::time::ClusterTime;
+use runtime::wall_clock::now_ms;
 
 use super::status::Monitors;
 use crate::access::providers;
@@ -27,7 +27,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
     actor.require_on_cluster(Action::ReadMetrics)?;
     let ahead_ms = monitors.problems.time_ahead_ms().await?;
     Ok(ClusterTime {
-        cluster_ms: control.registry.clock.now_ms(),
+        cluster_ms: control.store.clock().now_ms(),
         node_ms: now_ms(),
         ahead_ms,
         set_back_ms: None,
@@ -41,7 +41,7 @@ pub async fn repair(control: &Control, actor: &Actor, monitors: Monitors) -> Res
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
     control.metadata.wait_until_current().await?;
-    let clock = &control.registry.clock;
+    let clock = control.store.clock();
     let set_back_ms = monitors.problems.time_ahead_ms().await?;
     if let Some(ahead_ms) = set_back_ms {
         if clock.now_ms().saturating_sub(ahead_ms).abs_diff(now_ms()) > MAX_OWN_DIFFERENCE_MS {
@@ -80,7 +80,7 @@ async fn rewind(control: &Control) -> Result<()> {
         metadata.wait_until_current().await?;
         let log_ms = metadata.applied_log_time()?;
         if log_ms <= now_ms() + MIN_REWIND_MS {
-            control.registry.clock.set(log_ms);
+            control.store.clock().set(log_ms);
             return Ok(());
         }
         tokio::time::sleep(RETRY_DELAY).await;

@@ -1,11 +1,11 @@
 //! The names for which an edge gets a certificate from the cluster's own authority.
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::NodeCommand;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::Node;
 use proto::admin::certificate::EdgeTlsNames;
 use proto::tls_name::{MAX_TLS_NAMES, TlsNames};

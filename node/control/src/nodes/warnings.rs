@@ -7,8 +7,8 @@ use std::time::Duration;
 use blobs::{BlobStore, VolumeSpace};
 use macros::boxed;
 use node_core::http::tls::Certificate;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::now_ms;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::wall_clock::now_ms;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

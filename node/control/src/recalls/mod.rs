@@ -1,4 +1,4 @@
-//! Recalls: stores and removes them, and reports what they affect. `node_core::registry::recall` enforces them.
+//! Recalls: stores and removes them, and reports what they affect. `store::recall` enforces them.
 
 mod report;
 mod search;
@@ -6,6 +6,7 @@ mod search;
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
@@ -13,8 +14,6 @@ use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::recall::ManifestPlace;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::{BATCH_SIZE, propose_all};
 use proto::admin::recall::{NewRecall, RecallInfo, RecallList, RecallReport};
 use proto::cool_down::FALLBACK_ADVICE;
 use proto::digest::Digest;
@@ -24,7 +23,11 @@ use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use store::recall::{current_recalls, recall_of_image};
+use store::{BATCH_SIZE, propose_all};
 use tokio::task::block_in_place;
+use upstream::assignment::drop_outdated_pending_tags;
+use upstream::{ignores_upstream, upstream_of};
 
 use crate::audit_trail::Trail;
 use crate::documents::{Document, Fields, Mode, Stored, field, stored_as_json};
@@ -87,7 +90,7 @@ pub async fn add(control: &Control, actor: &Actor, request: NewRecall, trail: Tr
     let stored = documents.update(&document_id(digest)?, change).await?;
     let (mut report, affected) = describe(control, digest, &stored, &contents).await?;
     if !request.dry_run {
-        control.registry.drop_outdated_pending_tags().await?;
+        drop_outdated_pending_tags(&control.store).await?;
         let event = |image| Change::ImageRecalled(image, request.reason.to_string());
         report.warnings.extend(announce(control, actor, &affected.images, event).await);
         report.reach = Some(report::reach(control, &trail, changed_index(control, &stored)?).await?);
@@ -140,7 +143,7 @@ pub async fn remove(
         let (mut affected, mut others) =
             (Affected::find(&reader, digest, &stored.value.parts, &[])?, Vec::new());
         for image in std::mem::take(&mut affected.images) {
-            match control.registry.recall_of_image(&image.repository, &image.digest)? {
+            match recall_of_image(&control.store, &image.repository, &image.digest)? {
                 Some(other) => others.push(format!("some images stay {other}")),
                 None => affected.images.push(image),
             }
@@ -164,7 +167,7 @@ async fn find(control: &Control, actor: &Actor, query: &RecallQuery) -> Result<(
     {
         return Ok((digest, stored));
     }
-    Err(match control.registry.current_recalls()?.check_digest(&digest) {
+    Err(match current_recalls(&control.store)?.check_digest(&digest) {
         Some(whole) => {
             Error::NotFoundWithHint(format!("this digest is a part of the recall of {}", whole.digest))
         }
@@ -221,13 +224,13 @@ async fn images_of_tag(
     repository: &RepositoryId,
     tag: &Tag,
 ) -> Result<Vec<(Digest, String)>> {
-    let (reader, registry) = (control.metadata.read().await?, &control.registry);
+    let (reader, store) = (control.metadata.read().await?, &control.store);
     let time = |ms: u64| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
     let stored = state::tag::tag(&reader, repository, tag)?;
     let mut images =
         Vec::from_iter(stored.map(|tag| (tag.digest, format!("served since {}", time(tag.pushed_ms)))));
-    let Some(upstream) = registry.upstream_of(repository)? else { return Ok(images) };
-    if registry.ignores_upstream(repository, &upstream, tag)? {
+    let Some(upstream) = upstream_of(store, repository)? else { return Ok(images) };
+    if ignores_upstream(store, repository, &upstream, tag)? {
         return Ok(images);
     }
     if let Some(pending) = state::pending_tag::pending_tag(&reader, repository, tag)?
@@ -235,7 +238,7 @@ async fn images_of_tag(
     {
         images.push((pending.digest, format!("pending since {}", time(manifest.pushed_ms))));
     }
-    let watch = registry.watch(repository, &Reference::Tag(tag.clone()))?;
+    let watch = upstream::watch::watch(store, repository, &Reference::Tag(tag.clone()))?;
     if let Some(hold) = upstream.cool_down.and_then(|cool_down| watch.hold_of(cool_down)) {
         images.extend(hold.served.map(|digest| (digest, "served at the next pull".to_owned())));
         images.extend(
@@ -305,7 +308,7 @@ async fn announce(
 }
 
 fn changed_index(control: &Control, stored: &Stored<Recall>) -> Result<u64> {
-    let document = control.registry.document(control.default_registry(), Recall::KIND, &stored.id)?;
+    let document = control.store.document(control.default_registry(), Recall::KIND, &stored.id)?;
     Ok(document.ok_or_else(|| Error::conflict("another request has just removed the recall"))?.changed_index)
 }
 

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use cluster_core::state::recall::ManifestPlace;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::audit_search::Search;
 use proto::admin::audit_trail::Gap;
 use proto::admin::recall::{AffectedImage, RecallInfo, RecallReach, RecallReport};
 use proto::integration::Export;
 use proto::name::Reference;
+use runtime::telemetry::audit_search::Search;
 
 use super::search::{Affected, tags};
 use crate::audit_trail::{Trail, find_pullers};

@@ -7,8 +7,6 @@ use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::recall::{ManifestPlace, NamedContent, visit_manifests};
-use node_core::registry::StoredManifest;
-use node_core::registry::configuration::configuration_of;
 use proto::digest::Digest;
 use proto::image_manifests::entries;
 use proto::manifest::Manifest;
@@ -16,6 +14,8 @@ use proto::name::Tag;
 use proto::recall::MAX_PARTS;
 use proto::role::is_typed_as_attachment;
 use proto::upstream::index_entries;
+use store::StoredManifest;
+use store::configuration::configuration_of;
 
 use crate::Result;
 

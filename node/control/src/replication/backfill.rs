@@ -3,8 +3,6 @@
 //!
 //! The result is stored with each image, so that another run continues where this one was interrupted.
 
-use crate::documents::Document as _;
-use crate::push_order::{PushOrder, PushTicket};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -19,14 +17,15 @@ use futures::StreamExt as _;
 use proto::identity::RegistryId;
 use proto::replication::{Backfill, BackfillStatus};
 use proto::settings::DocumentId;
+use store::RegistryError;
+use store::tagged_images::{TaggedImage, images};
 
 use super::JobContext;
 use super::steps::{Replication, rules};
+use crate::documents::Document as _;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
-use node_core::registry::RegistryError;
-use node_core::registry::tagged_images::{TaggedImage, images};
-use node_core::telemetry::log::now_ms;
+use crate::push_order::{PushOrder, PushTicket};
 
 const MAX_CONCURRENT_COPIES: usize = 8;
 /// Images that are copied between two updates of the document.
@@ -47,7 +46,7 @@ pub(crate) async fn run(
     id: &DocumentId,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let metadata = &context.registry.metadata;
+    let metadata = context.images.store().metadata();
     let not_found = || JobResult::complete("there is no such backfill");
     let Some(backfill) = update_document(metadata, from, id, |_| {}).await? else { return Ok(not_found()) };
     let to: RegistryId = backfill.to.parse().map_err(|_| RegistryError::Unexpected)?;
@@ -71,7 +70,7 @@ pub(crate) async fn run(
     }
     progress.total.store(counts.total, Relaxed);
     let replication = Replication {
-        registry: &context.registry,
+        upstreams: context.images.upstreams(),
         admission: context,
         source: from,
         target: &to,
@@ -105,7 +104,7 @@ pub(crate) async fn run(
         if backfill.status == BackfillStatus::Stopping {
             backfill.status = BackfillStatus::Stopped;
         }
-        backfill.ended_ms = Some(now_ms());
+        backfill.ended_ms = Some(context.images.store().clock().now_ms());
     };
     update_document(metadata, from, id, finish).await?;
     let Backfill { completed, total, failed, .. } = counts;

@@ -1,21 +1,20 @@
 //! Starts, stops and lists backfills, which replicate images that are older than the replication rules.
 
-use super::steps::rules;
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::image::{ImageEntry, NameCursor};
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::telemetry::log::now_ms;
-use node_core::telemetry::request_id::RequestId;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 use proto::replication::{Backfill, BackfillStatus};
 use proto::settings::DocumentId;
+use runtime::telemetry::request_id::RequestId;
 
+use super::steps::rules;
 use crate::documents::{Document, Stored, refused, stored_as_json};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, DocumentRefusal, Error, Result};
@@ -69,7 +68,7 @@ pub async fn start(
             "A registry has at most {MAX_RUNNING} replication backfills in progress"
         )));
     }
-    let started_ms = now_ms();
+    let started_ms = control.now_ms();
     for Stored { id, value, .. } in &all {
         if value.ended_ms.is_some_and(|ended_ms| ended_ms + RETENTION_MS < started_ms) {
             documents.delete::<Backfill>(id).await?;

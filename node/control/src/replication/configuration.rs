@@ -1,12 +1,11 @@
 //! The replication rules of a registry, and the status of an image in their destinations.
 
-use super::steps::rules;
+use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
@@ -15,6 +14,7 @@ use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::steps::rules;
 use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::names::read_image;
 use crate::{Control, Error, Result};

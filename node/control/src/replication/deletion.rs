@@ -9,9 +9,9 @@ use cluster_core::plan::replication::Step;
 use cluster_core::record::{Cause, Source};
 use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
-use node_core::registry::{RegistryResult as Result, keep_settings};
 use proto::digest::Digest;
 use proto::image_manifests::is_own_tag;
+use store::{RegistryResult as Result, keep_settings};
 
 /// `None`: there is nothing to repeat. Blocks.
 pub(super) fn command(

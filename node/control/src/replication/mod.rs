@@ -15,26 +15,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use auth::Authenticator;
+use auth::authorizer::Authorizer;
 use cluster::Metadata;
 use cluster_core::access::{Caller, Permission, Resource};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::replication::steps;
-use cluster_core::plan::replication::{Step, TagSelection};
+use cluster_core::plan::replication::{Step, TagSelection, steps};
 use cluster_core::record::{EventRecord, Job};
 use cluster_core::state;
-use futures::StreamExt as _;
-use futures::TryStreamExt;
+use copies::holdings::HoldingsService;
+use futures::{StreamExt as _, TryStreamExt};
+use node_core::images::Images;
 use proto::identity::RegistryId;
+use store::RegistryError;
 use tokio::time::Instant;
 
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::push_order::PushOrder;
-use node_core::adapters::holdings::HoldingsService;
-use node_core::auth::Authenticator;
-use node_core::auth::authorizer::Authorizer;
-use node_core::registry::{Registry, RegistryError};
 use steps::{Admission, Replication, rules};
 
 /// Events processed together.
@@ -49,7 +48,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Services that replication needs, and shares with other jobs.
 #[derive(Clone)]
 pub struct JobContext {
-    pub registry: Registry,
+    pub images: Images,
     pub authorizer: Arc<Authorizer>,
     /// Issues tokens to external scanners.
     pub authenticator: Arc<Authenticator>,
@@ -63,7 +62,7 @@ impl Admission for JobContext {
         if from.account == to.registry.account {
             return Ok(true);
         }
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.images.store().metadata().read_local()?;
         let exists = state::repository::repository(&reader, to)?.is_some();
         let actions = if exists {
             &["ecr:ReplicateImage"][..]
@@ -92,12 +91,12 @@ pub(crate) async fn run(
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let (metadata, job) = (&context.registry.metadata, Job::Replication(from.clone(), to.clone()));
+    let (metadata, job) = (context.images.store().metadata(), Job::Replication(from.clone(), to.clone()));
     let retry = |(repository, digest)| Step::Copy { repository, digest, tags: TagSelection::All };
     execute(
         context,
         (from, to),
-        retries::due(&context.registry, &job, is_requested)?.into_iter().map(retry).collect(),
+        retries::due(context.images.store(), &job, is_requested)?.into_iter().map(retry).collect(),
     )
     .await?;
     let mut events = PendingEvents::new(metadata, job)?;
@@ -112,9 +111,9 @@ async fn execute(
     (source, target): (&RegistryId, &RegistryId),
     steps: Vec<Step>,
 ) -> Result<(), RegistryError> {
-    let rules = rules(&context.registry.metadata.read_local()?, source)?;
+    let rules = rules(&context.images.store().metadata().read_local()?, source)?;
     let replication = &Replication {
-        registry: &context.registry,
+        upstreams: context.images.upstreams(),
         admission: context,
         source,
         target,

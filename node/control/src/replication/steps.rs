@@ -5,21 +5,19 @@ use cluster_core::command::image::{ImageCommand, RecordReplica};
 use cluster_core::command::{Author, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
-use cluster_core::record::Job;
-use cluster_core::record::RegistryDocument;
+use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
+use node_core::images::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags, copy_image};
 use node_core::images::{self, CompleteImage, ImageError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::replication::{ReplicatedChanges, ReplicationRules};
 use proto::settings::{DocumentId, Scenario};
-
-use node_core::registry::ManifestRefusal;
-use node_core::registry::Registry;
-use node_core::registry::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags};
-use node_core::registry::tagged_images::tags_pointing_to;
-use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Result};
-use node_core::telemetry::log::error_chain;
+use runtime::telemetry::log::error_chain;
+use store::removal::remove;
+use store::tagged_images::tags_pointing_to;
+use store::{ManifestRefusal, RefusableResult, RegistryError, RegistryResult as Result};
+use upstream::Upstreams;
 
 use super::{deletion, retries};
 use crate::lifecycle::plan::report_pulls_for_plan;
@@ -37,7 +35,7 @@ pub(crate) trait Admission: Sync {
 
 /// Replication from one registry to another.
 pub(crate) struct Replication<'a, A> {
-    pub(crate) registry: &'a Registry,
+    pub(crate) upstreams: &'a Upstreams,
     pub(crate) admission: &'a A,
     pub(crate) source: &'a RegistryId,
     pub(crate) target: &'a RegistryId,
@@ -80,15 +78,15 @@ impl<A: Admission> Replication<'_, A> {
         ticket.wait().await;
         if matches!(&step, Step::Untag { cause, .. } | Step::Delete { cause, .. } if cause.expiry().is_some())
         {
-            report_pulls_for_plan(self.registry).await;
+            report_pulls_for_plan(self.upstreams.store()).await;
         }
         loop {
             // The steps before this one must be visible, since they may have removed the image's tags.
-            let reader = self.registry.metadata.read().await?;
+            let reader = self.upstreams.store().metadata().read().await?;
             let planned = tokio::task::block_in_place(|| deletion::command(&reader, &step, &there))?;
             drop(reader);
             let Some(command) = planned else { return Ok(()) };
-            match self.registry.remove(command, Some(&self.author())).await? {
+            match remove(self.upstreams.store(), command, Some(&self.author())).await? {
                 Ok(_) | Err(ImageRefusal::NotFound) => return Ok(()),
                 // A cache or a prefetch rule has changed.
                 Err(ImageRefusal::Changed) => {}
@@ -116,7 +114,7 @@ impl<A: Admission> Replication<'_, A> {
                 "the policy of the target registry does not allow the replication".to_owned(),
             ))
         } else {
-            let copied = match images::complete(self.registry, repository, digest, images::Completion::Job)
+            let copied = match images::complete(self.upstreams, repository, digest, images::Completion::Job)
                 .await
             {
                 Ok(image) => self.copy_admitted(repository, image, tags, target_repository, ticket).await,
@@ -150,7 +148,7 @@ impl<A: Admission> Replication<'_, A> {
             failure: failure.clone(),
             backfill: self.backfill.cloned(),
         };
-        self.registry.metadata.propose(ImageCommand::RecordReplica(result).into()).await?;
+        self.upstreams.store().metadata().propose(ImageCommand::RecordReplica(result).into()).await?;
         Ok(failure)
     }
 
@@ -161,7 +159,7 @@ impl<A: Admission> Replication<'_, A> {
         reason: Option<String>,
     ) -> Result<()> {
         let job = Job::Replication(self.source.clone(), self.target.clone());
-        retries::record(self.registry, &job, repository, digest, reason).await
+        retries::record(self.upstreams.store(), &job, repository, digest, reason).await
     }
 
     async fn copy_admitted(
@@ -175,7 +173,7 @@ impl<A: Admission> Replication<'_, A> {
         let mut manifests = whole.manifests;
         if let Some(image) = manifests.last_mut() {
             let digest = image.digest;
-            let reader = self.registry.metadata.read_local()?;
+            let reader = self.upstreams.store().metadata().read_local()?;
             // A failed copy may have left out other tags, and this one clears its status.
             let replicas = state::image::replicas(&reader, from, &digest)?;
             let has_failed = replicas.iter().any(|(to, last)| to == self.target && last.failure.is_some());
@@ -187,12 +185,12 @@ impl<A: Admission> Replication<'_, A> {
             passes_deletions: changes.is_some_and(|changes| changes != ReplicatedChanges::Pushes),
         };
         let (scenario, immutable_tags, by) = (Scenario::Replication, ImmutableTags::Skip, self.author());
-        self.registry
-            .copy_image(
-                ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by },
-                ticket.previous.as_ref(),
-            )
-            .await
+        copy_image(
+            self.upstreams,
+            ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by },
+            ticket.previous.as_ref(),
+        )
+        .await
     }
 
     fn author(&self) -> Author {

@@ -1,6 +1,6 @@
 //! Descriptions of public registries and repositories, in ECR's format.
 
-use super::deletion;
+use auth::actor::Actor;
 use bytes::Bytes;
 use cluster_core::command::RepositoryCommand;
 use cluster_core::command::repository::MAX_DOCUMENT_BYTES;
@@ -8,14 +8,15 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument, RepositorySettings};
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
+use store::delete::delete_blob;
+use store::system_files::store_blob;
 
-use super::{IfNotEmpty, create_with_settings};
+use super::{IfNotEmpty, create_with_settings, deletion};
 use crate::documents::{Document, Members, stored_as_json};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::read_repository;
@@ -101,7 +102,7 @@ pub async fn create_repository(
     let stored = store(control, actor, repository, new).await;
     if stored.is_err() {
         let deleted =
-            deletion::delete_repository(&control.registry, repository, IfNotEmpty::Refuse, &actor.author())
+            deletion::delete_repository(&control.store, repository, IfNotEmpty::Refuse, &actor.author())
                 .await?;
         deleted.map_err(|refusal| control.repository_error(repository, refusal))?;
     }
@@ -118,7 +119,7 @@ async fn store(
     let before = read(control, repository).await?.and_then(|data| data.logo);
     let mut data = CatalogData { logo: None, members };
     if !logo.is_empty() {
-        data.logo = Some(control.registry.store_blob(repository, logo, &actor.author()).await?.to_string());
+        data.logo = Some(store_blob(&control.store, repository, logo, &actor.author()).await?.to_string());
     }
     let text = serde_json::to_string(&data).map_err(Error::invalid)?;
     if text.len() > MAX_DOCUMENT_BYTES {
@@ -130,7 +131,7 @@ async fn store(
     let unused = before.filter(|before| Some(before) != data.logo.as_ref());
     if let Some(before) = unused.and_then(|before| before.parse::<Digest>().ok()) {
         // The blob stays if an image uses it too.
-        control.registry.delete_blob(repository, before).await?;
+        delete_blob(&control.store, repository, before).await?;
     }
     Ok(data)
 }

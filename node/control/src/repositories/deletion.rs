@@ -3,9 +3,8 @@
 use cluster_core::command::{Author, Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
-
-use node_core::registry::Registry;
-use node_core::registry::{RefusableResult, RegistryError};
+use store::delete::wait_until_applied;
+use store::{RefusableResult, RegistryError, Store};
 
 /// Maximum number of images and links that one log entry deletes.
 const BATCH_SIZE: u32 = 500;
@@ -23,14 +22,14 @@ pub enum IfNotEmpty {
 }
 
 pub(crate) async fn delete_repository(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     if_not_empty: IfNotEmpty,
     by: &Author,
 ) -> RefusableResult<(), RepositoryRefusal> {
     if if_not_empty == IfNotEmpty::DeleteImages {
         // Checked before the first deletion, so that all images stay if one of them is protected.
-        let reader = registry.metadata.read().await?;
+        let reader = store.metadata().read().await?;
         let has_protected = || state::image::has_protected(&reader, repository, state::log_time(&reader)?);
         if tokio::task::block_in_place(has_protected)? {
             return Ok(Err(RepositoryRefusal::Protected));
@@ -39,16 +38,16 @@ pub(crate) async fn delete_repository(
     for _ in 0..MAX_ATTEMPTS {
         if if_not_empty == IfNotEmpty::DeleteImages {
             let clear = RepositoryCommand::Clear { repository: repository.clone(), limit: BATCH_SIZE };
-            if let Err(refusal) = propose_until_done(registry, clear, by).await? {
+            if let Err(refusal) = propose_until_done(store, clear, by).await? {
                 return Ok(Err(refusal));
             }
         }
         let delete = RepositoryCommand::Delete { repository: repository.clone(), limit: BATCH_SIZE };
-        match propose_until_done(registry, delete, by).await? {
+        match propose_until_done(store, delete, by).await? {
             Err(RepositoryRefusal::NotEmpty) if if_not_empty == IfNotEmpty::DeleteImages => {}
             Err(refusal) => return Ok(Err(refusal)),
             Ok(()) => {
-                registry.wait_until_applied().await;
+                wait_until_applied(store).await;
                 return Ok(Ok(()));
             }
         }
@@ -58,18 +57,18 @@ pub(crate) async fn delete_repository(
 
 /// Proposes a command repeatedly until it has nothing left to do.
 async fn propose_until_done(
-    registry: &Registry,
+    store: &Store,
     mut command: RepositoryCommand,
     by: &Author,
 ) -> RefusableResult<(), RepositoryRefusal> {
     loop {
         if let RepositoryCommand::Clear { repository, limit } = &mut command {
-            let reader = registry.metadata.read().await?;
+            let reader = store.metadata().read().await?;
             let next = || state::removal::clear_limit(&reader, repository, BATCH_SIZE, MAX_TAGS);
             *limit = tokio::task::block_in_place(next)?;
         }
         let command = Command::Repository(Box::new(command.clone())).with_author(by);
-        match registry.metadata.propose(command).await? {
+        match store.metadata().propose(command).await? {
             Response::RepositoryCleared { is_done: false } => {}
             Response::RepositoryCleared { is_done: true } => return Ok(Ok(())),
             Response::RepositoryRefused(refusal) => return Ok(Err(refusal)),

@@ -9,6 +9,7 @@ pub mod templates;
 pub mod usage;
 
 use crate::names::read_repository;
+use auth::actor::Actor;
 use cluster_core::access::policy::Tags;
 use macros::boxed;
 use proto::identity::RegistryId;
@@ -37,7 +38,6 @@ use crate::freed_space::{self, Scope};
 use crate::names::page_size;
 use crate::{Control, Error, Result};
 pub use deletion::IfNotEmpty;
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 
 /// Longest time for which one request searches names.
@@ -257,7 +257,7 @@ pub async fn remove(
     }
     drop(reader);
     let deleted =
-        deletion::delete_repository(&control.registry, repository, if_not_empty, &actor.author()).await?;
+        deletion::delete_repository(&control.store, repository, if_not_empty, &actor.author()).await?;
     deleted.map_err(|refusal| control.repository_error(repository, refusal))?;
     Ok(record)
 }

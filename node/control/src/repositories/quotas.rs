@@ -1,16 +1,13 @@
 //! Limits of a registry, of the repositories with a prefix, or of one repository. Callers that may manage the
 //! cluster set them. Leads see those of their teams.
 
-use crate::access::delegation::ReportScope;
-use crate::documents::{Document, Fields, JSON_FIELDS, Stored, stored_as_json};
-use crate::{Control, Error, Result, unmatched};
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{quota, usage};
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
 use proto::admin::setting::Changed;
 use proto::identity::RegistryId;
@@ -19,6 +16,10 @@ use proto::settings::{DocumentId, Quota, matches_wildcards};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use crate::access::delegation::ReportScope;
+use crate::documents::{Document, Fields, JSON_FIELDS, Stored, stored_as_json};
+use crate::{Control, Error, Result, unmatched};
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

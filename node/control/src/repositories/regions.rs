@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Command, RepositoryCommand, RepositoryRefusal, Response};
@@ -15,13 +16,12 @@ use macros::boxed;
 use proto::admin::RegionLoss;
 use proto::admin::repositories::{TwoRegions, TwoRegionsRequest};
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::identity::{NodeId, Region};
+use store::propose_all;
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::propose_all;
-use proto::ecr::OperationName as Ecr;
 
 /// Links of a repository that are read at once.
 const PAGE_SIZE: usize = 1000;

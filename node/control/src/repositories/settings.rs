@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use auth::actor::Actor;
 use cluster_core::command::RepositoryCommand;
 use cluster_core::key::RepositoryId;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::settings::{Mutability, ResourceTagKey, ResourceTagValue};
 

@@ -1,8 +1,8 @@
 //! Creation templates: settings for repositories that a push, a replication or a pull-through cache creates.
 
+use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::policy::PolicyKind;

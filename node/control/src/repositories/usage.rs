@@ -1,18 +1,19 @@
 //! Stored and transferred bytes by repository and by day.
 
-use crate::access::delegation::ReportScope;
-use crate::{Control, Error, Result};
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::record::RegistryBytesRecord;
 use cluster_core::state::{self, usage};
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::usage::{MAX_REPOSITORIES, RegistryBytes, Usage, UsageRow};
 use proto::day::Day;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use crate::access::delegation::ReportScope;
+use crate::{Control, Error, Result};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

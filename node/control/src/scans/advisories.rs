@@ -1,24 +1,25 @@
 //! The data set of known vulnerabilities with which images are compared.
 
 use advisories::{DataSet, ShrinkPolicy, SourceStats};
+use auth::actor::Actor;
 use bytes::Bytes;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use futures::{Stream, TryStreamExt as _};
+use gates::scan::AdvisoryImportError;
+use gates::scan::advisory_store::{advisories, import_advisories, previous_advisories, roll_back_advisories};
 use macros::boxed;
 use proto::admin::scan::{Advisories, DataSetInfo};
 use proto::admin::vulndb::SourceInfo;
+use runtime::telemetry::log::error_chain;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use store::RegistryError;
 use tokio::io::AsyncWriteExt as _;
 
 use super::vulndb;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::RegistryError;
-use node_core::registry::scan::AdvisoryImportError;
-use node_core::telemetry::log::error_chain;
 
 /// Maximum size of a data set in bytes.
 pub const MAX_SIZE: u64 = 4 << 30;
@@ -30,8 +31,8 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<Advisories> {
 }
 
 async fn current_data_sets(control: &Control) -> Result<Advisories> {
-    let current = control.registry.advisories().await?.map(|data| data_set_info(&data));
-    let previous = control.registry.previous_advisories().await?.map(|data| data_set_info(&data));
+    let current = advisories(&control.gates).await?.map(|data| data_set_info(&data));
+    let previous = previous_advisories(&control.store).await?.map(|data| data_set_info(&data));
     Ok(Advisories { current, previous, updates: vulndb::status(&control.metadata.read_local()?)? })
 }
 
@@ -68,7 +69,7 @@ pub async fn import(
 ) -> Result<Advisories> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
-    let blobs = &control.registry.blobs;
+    let blobs = control.store.blobs();
     let unwritable = |_| Error::Unavailable("this node cannot store the advisories: check its disk");
     let mut file =
         tokio::fs::File::from_std(tempfile::tempfile_in(blobs.scratch_directory()).map_err(unwritable)?);
@@ -79,14 +80,14 @@ pub async fn import(
     file.flush().await.map_err(unwritable)?;
     let file = file.into_std().await;
     let shrink_policy = if query.force { ShrinkPolicy::Allow } else { ShrinkPolicy::Refuse };
-    finish_import(control, control.registry.import_advisories(file, shrink_policy).await).await
+    finish_import(control, import_advisories(&control.gates, file, shrink_policy).await).await
 }
 
 /// Restores the previous data set.
 #[boxed]
 pub async fn roll_back(control: &Control, actor: &Actor) -> Result<Advisories> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    finish_import(control, control.registry.roll_back_advisories().await).await
+    finish_import(control, roll_back_advisories(&control.store).await).await
 }
 
 async fn finish_import(

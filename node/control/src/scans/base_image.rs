@@ -1,13 +1,14 @@
 //! Finds the layers of an image that come from its base image. Images do not name their base, but the configuration
 //! lists the steps that built them, and most base images end with a typical step.
 
-use crate::{Control, Result};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
-use node_core::registry::configuration::configuration_of;
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 use serde::Deserialize;
+use store::configuration::configuration_of;
+
+use crate::{Control, Result};
 
 /// Beginnings of the steps that `debuerreotype` (Debian), Bazel (distroless) and apko (Wolfi) record. Such images are
 /// made to be base images.
@@ -44,7 +45,9 @@ pub(super) async fn base_layers(
 ) -> Result<Vec<Digest>> {
     let Some(manifest) = read_manifest(control, repository, image)? else { return Ok(Vec::new()) };
     let Some(configuration) = configuration_of(&manifest) else { return Ok(Vec::new()) };
-    let configuration = control.registry.configuration(repository, configuration).await.unwrap_or_default();
+    let configuration = store::configuration::configuration(&control.store, repository, configuration)
+        .await
+        .unwrap_or_default();
     let layers: Vec<Digest> = manifest.blobs.iter().skip(1).map(|layer| layer.digest).collect();
     let count = count_base_layers(&build_steps(&configuration), layers.len());
     Ok(layers.into_iter().take(count).collect())

@@ -3,24 +3,27 @@
 //! Scans are kept only in the memory of the node that received the request. After a restart, or at another node, the
 //! client has to start them again.
 
-use super::vulndb::needs;
-use crate::random::random;
-use crate::{Control, Error, Result};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use auth::actor::Actor;
 use cluster_core::record;
+use gates::scan::advisory_store::advisories;
+use gates::scan::remote_scan::remote_findings;
+use gates::scan::summarize;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::scan::summarize;
-use node_core::telemetry::log::error_chain;
 use outgoing::{RegistryClient, Url};
+use parking_lot::Mutex;
+use proto::admin::scan::{ScannerProgram, Vulnerability, VulnerabilityReport};
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::finding::{Finding, Gap, Report, Severity};
 use proto::name::RepositoryName;
-use std::collections::VecDeque;
-use std::sync::Arc;
+use runtime::telemetry::log::error_chain;
 
-use parking_lot::Mutex;
-use proto::admin::scan::{ScannerProgram, Vulnerability, VulnerabilityReport};
+use super::vulndb::needs;
+use crate::random::random;
+use crate::{Control, Error, Result};
 
 /// Maximum number of scans that wait or run.
 const MAX_PENDING: usize = 100;
@@ -93,7 +96,7 @@ pub struct ExternalImage {
 #[boxed]
 pub async fn advisories_changed(control: &Control, actor: &Actor) -> Result<Option<String>> {
     control.authorize_registry(actor, None, Ecr::StartImageScan)?;
-    Ok(control.registry.advisories().await.ok().flatten().map(|data| data.changed().to_owned()))
+    Ok(advisories(&control.gates).await.ok().flatten().map(|data| data.changed().to_owned()))
 }
 
 /// Starts a scan, and returns its id.
@@ -107,19 +110,19 @@ pub fn start(
     let name: RepositoryName = image.repository.parse().map_err(Error::invalid)?;
     let digest: Digest = image.digest.parse().map_err(Error::invalid)?;
     let url: Url = image.url.parse().map_err(Error::invalid)?;
-    let client = control.registry.outbound.client().map_err(Error::invalid)?.clone();
+    let client = control.store.outbound().client().map_err(Error::invalid)?.clone();
     let remote = RegistryClient::for_repository(client, url, &name, &image.authorization);
     let id = format!("{:032x}", u128::from_be_bytes(random()?));
     let key = scan_key(actor, &id);
     if !scans.begin(&key) {
         return Err(Error::Unavailable("too many images of other registries are being scanned"));
     }
-    let (registry, scans) = (control.registry.clone(), scans.clone());
+    let (gates, scans) = (control.gates.clone(), scans.clone());
     control.node.tasks.spawn(async move {
-        let state = match registry.remote_findings(&remote, &name, digest).await {
+        let state = match remote_findings(&gates, &remote, &name, digest).await {
             Ok(Ok(Some(report))) => {
                 // The caller's next scan has them. If the request fails, that scan repeats it.
-                let _ = needs::request(&registry, needs::uncovered(&report.coverage)).await;
+                let _ = needs::request(&gates, needs::uncovered(&report.coverage)).await;
                 outcome(&report)
             }
             Ok(Ok(None)) => ScanState::Failed(

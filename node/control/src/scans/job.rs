@@ -4,33 +4,34 @@ use cluster_core::command::image::{ImageCommand, RecordScan};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{EndedScan, Job, ScanState};
 use cluster_core::state;
+use gates::Gates;
+use gates::scan::{ScanError, findings, summarize};
 use proto::digest::Digest;
+use runtime::telemetry::log::error_chain;
 
 use super::vulndb::needs;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::JobResult;
-use node_core::registry::Registry;
-use node_core::registry::scan::{ScanError, summarize};
-use node_core::telemetry::log::error_chain;
 
 /// Number of failed runs after which the scan is recorded as failed, because the image itself may cause the failures.
 const MAX_ATTEMPTS: u32 = 5;
 
 /// Scans the image and stores the result. After an error, the job tries again.
 pub(crate) async fn scan(
-    registry: &Registry,
+    gates: &Gates,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<JobResult, JobError> {
     let job = Job::Scan(repository.clone(), *digest);
-    let failures = state::job::job(&registry.metadata.read_local()?, &job)?.map_or(0, |job| job.failures);
+    let failures =
+        state::job::job(&gates.store().metadata().read_local()?, &job)?.map_or(0, |job| job.failures);
     let scan = if failures >= MAX_ATTEMPTS {
         EndedScan::without_findings(
             ScanState::Failed,
             "the scan was interrupted too often, possibly because of this image".to_owned(),
         )
     } else {
-        match scan_when_ready(registry, repository, digest).await {
+        match scan_when_ready(gates, repository, digest).await {
             Ok(Some(scan)) => scan,
             Ok(None) => {
                 return Ok(JobResult { is_complete: false, summary: "waits for advisories".to_owned() });
@@ -48,42 +49,41 @@ pub(crate) async fn scan(
     };
     let advisories = scan.advisories_digest;
     let command = RecordScan { repository: repository.clone(), digest: *digest, scan };
-    registry.metadata.propose(ImageCommand::RecordScan(command).into()).await?;
+    gates.store().metadata().propose(ImageCommand::RecordScan(command).into()).await?;
     // A concurrent import of advisories may have skipped this image, because it had no result yet. So the job runs
     // again if the advisories have changed.
-    registry.metadata.wait_until_current().await?;
-    let current = registry.advisories().await?.map(|data| data.digest());
+    gates.store().metadata().wait_until_current().await?;
+    let current = gates::scan::advisory_store::advisories(gates).await?.map(|data| data.digest());
     let is_complete = failures >= MAX_ATTEMPTS || advisories.is_none() || advisories == current;
     Ok(JobResult { is_complete, summary })
 }
 
 /// Like [`scan_result`]. `None`: advisories that the image needs are still being downloaded.
 async fn scan_when_ready(
-    registry: &Registry,
+    gates: &Gates,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<Option<EndedScan>, JobError> {
-    // The semaphore is never closed, so an error is impossible.
-    let permit = registry.scans.image_permits.acquire().await;
-    let ecosystems = needs::of_image(registry, repository, digest).await?;
+    let permit = gates.scan_permit().await;
+    let ecosystems = needs::of_image(gates, repository, digest).await?;
     drop(permit);
-    if !needs::wait_for(registry, ecosystems).await? {
+    if !needs::wait_for(gates, ecosystems).await? {
         return Ok(None);
     }
-    let _permit = registry.scans.image_permits.acquire().await;
-    scan_result(registry, repository, digest).await.map(Some)
+    let _permit = gates.scan_permit().await;
+    scan_result(gates, repository, digest).await.map(Some)
 }
 
 /// Returns the scan result with the current advisories.
 pub(crate) async fn scan_result(
-    registry: &Registry,
+    gates: &Gates,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<EndedScan, JobError> {
-    match registry.findings(repository, digest).await? {
+    match findings(gates, repository, digest).await? {
         Ok(Some(report)) => {
             let mut scan = summarize(&report);
-            if let Some(name) = needs::failed_download(registry, &report.coverage).await? {
+            if let Some(name) = needs::failed_download(gates, &report.coverage).await? {
                 let reason = format!(
                     "The advisories for {name} cannot be downloaded: `shoal vulndb status` says why."
                 );

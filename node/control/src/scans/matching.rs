@@ -8,13 +8,16 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{EndedScan, ScanState};
 use cluster_core::state;
 use futures::StreamExt as _;
+use gates::Gates;
+use gates::scan::AdvisoryChanges;
+use gates::scan::advisory_store::advisories;
+use gates::scan::rescan::{advisory_changes, update_unaffected_scan};
 use proto::digest::Digest;
+use store::{RegistryError, Store};
 
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::scans::job::scan_result;
-use node_core::registry::scan::AdvisoryChanges;
-use node_core::registry::{Registry, RegistryError};
 
 /// Scans read from the state at once.
 const PAGE_SIZE: usize = 500;
@@ -26,14 +29,14 @@ const MAX_CONCURRENT_COMMITS: usize = 128;
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
 
 /// Matches all scanned images with the current advisories.
-pub(crate) async fn match_all(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
-    let Some(data) = registry.advisories().await? else {
+pub(crate) async fn match_all(gates: &Gates, progress: &JobProgress) -> Result<JobResult, JobError> {
+    let Some(data) = advisories(gates).await? else {
         return Ok(JobResult::complete("there are no advisories"));
     };
-    let changes = registry.advisory_changes().await?;
+    let changes = advisory_changes(gates).await?;
     let (data, started, mut after, mut failed) = (data.digest(), Instant::now(), None, None);
     loop {
-        let (reader, from) = (registry.metadata.read_local()?, after);
+        let (reader, from) = (gates.store().metadata().read_local()?, after);
         let list = move || state::image::scans(&reader, from.as_ref(), PAGE_SIZE);
         let page = tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)??;
         after = page.items.last().map(|(repository, digest, _)| (repository.clone(), *digest));
@@ -44,11 +47,11 @@ pub(crate) async fn match_all(registry: &Registry, progress: &JobProgress) -> Re
         };
         let matches = page.items.into_iter().filter_map(|(repository, digest, scan)| {
             let ended = scan.ended.filter(|ended| !scan.is_pending && is_outdated(ended))?;
-            Some(match_image(registry, changes.as_ref(), repository, digest, ended))
+            Some(match_image(gates, changes.as_ref(), repository, digest, ended))
         });
         let mut matches = futures::stream::iter(matches.collect::<Vec<_>>())
             .buffer_unordered(MAX_CONCURRENT_IMAGES)
-            .map(|matched| commit(registry, matched))
+            .map(|matched| commit(gates.store(), matched))
             .buffer_unordered(MAX_CONCURRENT_COMMITS);
         while let Some(result) = matches.next().await {
             match result {
@@ -71,24 +74,24 @@ pub(crate) async fn match_all(registry: &Registry, progress: &JobProgress) -> Re
 }
 
 async fn match_image(
-    registry: &Registry,
+    gates: &Gates,
     changes: Option<&AdvisoryChanges>,
     repository: RepositoryId,
     digest: Digest,
     scan: EndedScan,
 ) -> Result<RecordScan, JobError> {
     let updated = match changes {
-        Some(changes) => registry.update_unaffected_scan((&repository, &digest), &scan, changes).await?,
+        Some(changes) => update_unaffected_scan(gates, &repository, &digest, &scan, changes).await?,
         None => None,
     };
     let scan = match updated {
         Some(scan) => scan,
-        None => scan_result(registry, &repository, &digest).await?,
+        None => scan_result(gates, &repository, &digest).await?,
     };
     Ok(RecordScan { repository, digest, scan })
 }
 
-async fn commit(registry: &Registry, matched: Result<RecordScan, JobError>) -> Result<(), JobError> {
-    registry.metadata.propose(ImageCommand::RecordScan(matched?).into()).await?;
+async fn commit(store: &Store, matched: Result<RecordScan, JobError>) -> Result<(), JobError> {
+    store.metadata().propose(ImageCommand::RecordScan(matched?).into()).await?;
     Ok(())
 }

@@ -16,12 +16,14 @@ pub mod vulndb;
 
 use crate::access::delegation::ReportScope;
 use crate::integrations::scanner;
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
 use cluster_core::state::{self, Page};
+use gates::scan::{PlatformImage, counts_by_severity, images_of, index_tags, status};
 use macros::boxed;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanRequest, ScanResult, Scans, ThirdPartyReports};
 use proto::digest::Digest;
@@ -33,8 +35,6 @@ pub use crate::names::PageQuery;
 use crate::names::{AuthorizedImage, find_image, tag_names};
 use crate::{Control, Error, Result};
 use base_image::base_layers;
-use node_core::auth::actor::Actor;
-use node_core::registry::scan::{PlatformImage, counts_by_severity, images_of, index_tags, status};
 use proto::ecr::OperationName as Ecr;
 use updates::updates;
 
@@ -208,7 +208,7 @@ pub async fn findings(control: &Control, actor: &Actor, query: ScanRequest) -> R
     if let [image] = &images[..]
         && scan.status != "IN_PROGRESS"
     {
-        let findings = control.registry.findings(&repository, &image.digest).await?;
+        let findings = gates::scan::findings(&control.gates, &repository, &image.digest).await?;
         report = findings.map_err(Error::conflict)?;
         layers = base_layers(control, &repository, &image.digest).await?;
     }
@@ -234,7 +234,7 @@ pub async fn external_reports(
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)
             .await?;
     let digest = only_image(&control.metadata.read_local()?, &repository, &digest)?;
-    let reports = scanner::third_party_reports(&control.registry, &repository, &digest).await?;
+    let reports = scanner::third_party_reports(&control.store, &repository, &digest).await?;
     Ok(ThirdPartyReports { reports })
 }
 

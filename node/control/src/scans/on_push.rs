@@ -1,12 +1,12 @@
 //! Chooses the repositories whose images are scanned after each push. The settings are those of the ECR API: a pattern
 //! with `*` is stored in the registry's scanning configuration, a plain name in its repository's settings.
 
+use auth::actor::Actor;
 use cluster_core::command::repository::RepositoryCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::scan::{ScanOnPush, ScanOnPushPatterns};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;

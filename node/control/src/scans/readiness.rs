@@ -6,12 +6,14 @@ use cluster::StateReader;
 use cluster_core::plan::problems::{ScanGate, ScanningFacts};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use gates::Gates;
+use gates::scan::advisory_store::{advisories, advisories_digest, advisories_time_ms, loaded_advisories};
 use macros::boxed;
-use node_core::registry::{Registry, RegistryError};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::advisory_source::Feed;
 use proto::gate::{Gate, GateMode, MAX_GATES};
 use proto::identity::RegistryId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::RegistryError;
 
 use super::vulndb::stored::StoredUpdates;
 
@@ -20,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Fetches new advisories as soon as they are stored, if a gate needs them. Otherwise the first pull after an update
 /// would wait for them, and an edge that has lost its link since would refuse all images.
-pub struct AdvisoryLoader(pub Registry);
+pub struct AdvisoryLoader(pub Gates);
 
 impl PeriodicTask for AdvisoryLoader {
     const NAME: &'static str = "advisories";
@@ -36,11 +38,11 @@ impl PeriodicTask for AdvisoryLoader {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let registry = &self.0;
-        let is_missing = registry.advisories_digest().is_ok_and(|digest| digest.is_some())
-            && registry.loaded_advisories().is_none();
-        if is_missing && !scan_gates(&registry.metadata.read_local()?)?.is_empty() {
-            registry.advisories().await?;
+        let gates = &self.0;
+        let is_missing = advisories_digest(gates.store()).is_ok_and(|digest| digest.is_some())
+            && loaded_advisories(gates).is_none();
+        if is_missing && !scan_gates(&gates.store().metadata().read_local()?)?.is_empty() {
+            advisories(gates).await?;
         }
         Ok(())
     }
@@ -75,13 +77,10 @@ fn old_signature_gates(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, 
     Ok(old.map(|(registry, pattern, _)| (registry, pattern)).collect())
 }
 
-pub(crate) fn scanning_facts(
-    registry: &Registry,
-    reader: &StateReader,
-) -> Result<ScanningFacts, RegistryError> {
-    let (updates, data) = (StoredUpdates::read(reader)?, registry.loaded_advisories());
+pub(crate) fn scanning_facts(gates: &Gates, reader: &StateReader) -> Result<ScanningFacts, RegistryError> {
+    let (updates, data) = (StoredUpdates::read(reader)?, loaded_advisories(gates));
     Ok(ScanningFacts {
-        advisories_ms: registry.advisories_time_ms()?,
+        advisories_ms: advisories_time_ms(gates.store())?,
         feeds: data.map(|data| Feed::ALL.into_iter().filter(|feed| data.has_feed(*feed)).collect()),
         has_updates: updates.is_some(),
         failed_sources: updates.map(|(updates, _)| updates.failed_sources()).unwrap_or_default(),

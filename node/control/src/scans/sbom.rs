@@ -1,18 +1,18 @@
 //! The bill of materials of an image, in a standard format. It can also be attached to the image.
 
+use auth::actor::Actor;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::scan::{Attached, SbomFormat, SbomRequest};
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use scanner::{Format, sbom};
 use serde_json::Value;
 
 use crate::names::{AuthorizedImage, find_image};
 use crate::scans::only_image;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use proto::ecr::OperationName as Ecr;
 
 async fn sbom_document(
     control: &Control,
@@ -24,7 +24,8 @@ async fn sbom_document(
     if scan.and_then(|scan| scan.ended).is_none() {
         return Err(Error::NotFound("the image was not scanned yet: scan it with `shoal scan run`"));
     }
-    let inventory = control.registry.inventory(repository, digest).await?.map_err(Error::conflict)?;
+    let inventory =
+        gates::scan::inventory(&control.gates, repository, digest).await?.map_err(Error::conflict)?;
     Ok(tokio::task::block_in_place(|| sbom(format, repository.name.as_str(), digest, &inventory)))
 }
 
@@ -63,7 +64,9 @@ pub async fn attach(control: &Control, actor: &Actor, request: SbomRequest) -> R
     let bytes = sbom_document(control, &image, format).await?.to_string().into_bytes();
     let (repository, subject) = &image;
     let (by, media_type) = (actor.author(), format.media_type());
-    let attached = control.registry.attach(repository, subject, (media_type, None), bytes.into(), &by).await;
+    let attached =
+        store::system_files::attach(&control.store, repository, subject, media_type, None, bytes.into(), &by)
+            .await;
     match attached? {
         Ok(digest) => Ok(Attached { digest: digest.to_string() }),
         Err(refusal) => Err(Error::conflict(refusal)),

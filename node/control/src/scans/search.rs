@@ -4,9 +4,12 @@
 use std::time::{Duration, Instant};
 
 use advisories::find_packages;
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use gates::scan::advisory_store::advisories;
+use gates::scan::{findings, index_tags, platform_in_index};
 use macros::boxed;
 use proto::admin::scan::{PackageSearch, SearchHit, SearchHits};
 use proto::digest::Digest;
@@ -17,8 +20,6 @@ use crate::access::delegation::ReportScope;
 use crate::names::tag_names;
 use crate::scans::{parse_position, visible_scans};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::scan::{index_tags, platform_in_index};
 
 /// Scans read from the state at once.
 const PAGE_SIZE: usize = 100;
@@ -41,7 +42,7 @@ pub async fn find(control: &Control, actor: &Actor, search: PackageSearch) -> Re
         return Err(Error::invalid("expected either a package or a vulnerability"));
     }
     let scope = authorize(control, actor)?;
-    if search.vulnerability.is_some() && control.registry.advisories().await?.is_none() {
+    if search.vulnerability.is_some() && advisories(&control.gates).await?.is_none() {
         return Err(Error::conflict("there are no advisories: import them with `shoal vulndb import`"));
     }
     let (mut hits, mut not_searched) = (Vec::new(), 0);
@@ -81,14 +82,14 @@ async fn search_image(
 ) -> Result<Option<Vec<SearchHit>>> {
     // Name, installed version and fixed version.
     let packages: Vec<(String, String, Option<String>)> = if let Some(name) = &search.package {
-        let inventory = control.registry.inventory(repository, digest).await?;
+        let inventory = gates::scan::inventory(&control.gates, repository, digest).await?;
         let Ok(inventory) = inventory else { return Ok(None) };
         let packages = find_packages(&inventory, name, search.below.as_deref());
         packages
             .map(|ImagePackage { package, .. }| (package.name.clone(), package.version.clone(), None))
             .collect()
     } else {
-        let report = control.registry.findings(repository, digest).await?;
+        let report = findings(&control.gates, repository, digest).await?;
         let Ok(Some(report)) = report else { return Ok(None) };
         let id = search.vulnerability.as_deref().unwrap_or_default();
         let matches = |finding: &&Finding| finding.has_id(id) && finding.state != FixState::NotAffected;

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::registry::account_setting::AccountSettings;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::finding::Report;
 use proto::name::Tag;
 use proto::scanning::{Frequency, ScanType};
+use store::account_setting::AccountSettings;
 
 use super::request_scan;
 use crate::names::read_image;
@@ -96,7 +96,7 @@ pub async fn findings(
     };
     drop(reader);
     if has_findings {
-        let report = control.registry.findings(repository, &digest).await?;
+        let report = gates::scan::findings(&control.gates, repository, &digest).await?;
         found.report = report
             .map_err(|_| Error::Unavailable("the findings cannot be computed: scan the image again"))?;
     }

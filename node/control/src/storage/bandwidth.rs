@@ -1,5 +1,5 @@
 //! Limits the traffic of this node to other nodes: sets the current hour's rates for blob transfers, and counts the
-//! bytes to and from other regions against the monthly budget. `registry/bandwidth` has the rules.
+//! bytes to and from other regions against the monthly budget. `store::bandwidth` has the rules.
 //!
 //! The used bytes are saved in a file after each thousandth of the budget, and after ten minutes at the latest. A crash
 //! loses no more than that. All traffic between nodes counts, but only blob transfers are limited.
@@ -13,18 +13,17 @@ use std::time::Duration;
 use cluster::Metadata;
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
+use copies::exchange::Holders;
 use macros::boxed;
+use member::node_key::derive_node_id;
 use parking_lot::Mutex;
 use peer::PeerKey;
 use peer::exchange::{CrossRegionPolicy, PeerLocality};
+use runtime::data_dir::write_private;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::wall_clock::now_ms;
+use store::bandwidth::{BandwidthPolicy, BudgetUse, CurrentLimits};
 use tokio::time::Instant;
-
-use node_core::adapters::exchange::Holders;
-use node_core::auth::node_key::derive_node_id;
-use node_core::data_dir::write_private;
-use node_core::registry::bandwidth::{BandwidthPolicy, BudgetUse, CurrentLimits};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::now_ms;
 
 /// Time between updates of the rates and of the used bytes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use blobs::BlobCopy;
-use node_core::adapters::bucket::{HomeBucket, ObjectError};
+use copies::bucket::{HomeBucket, ObjectError};
 
 /// Reads `OWNER`, the piece list and the last leaf. An object that fails is uploaded again.
 pub(super) async fn check_object(bucket: &Arc<HomeBucket>, copy: BlobCopy) -> Result<(), ObjectError> {

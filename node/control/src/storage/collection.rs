@@ -26,15 +26,16 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state::collection::{SweepStep, UnusedLink, expired_trash, unused_blobs, unused_links};
 use cluster_core::state::rewind::MIN_REWIND_MS;
 use cluster_core::state::{self, StateResult};
+use copies::holdings::HoldingsService;
+use gates::scan::layer::{delete_layer_inventory, is_layer_scanned};
 use proto::digest::Digest;
 use proto::upload::UploadId;
+use runtime::wall_clock::now_ms;
+use store::{Store, propose_all};
 
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
-use node_core::adapters::holdings::HoldingsService;
-use node_core::registry::{Registry, propose_all};
-use node_core::telemetry::log::now_ms;
 
 /// Idle time after each batch, as a multiple of the time that the batch took. Pushes share the log and the disks.
 pub(crate) const IDLE_FACTOR: u32 = 3;
@@ -48,7 +49,7 @@ type Find<T> = fn(&StateReader, Option<Vec<u8>>, usize, u64) -> StateResult<Swee
 
 /// One run of the garbage collection.
 pub(crate) struct GarbageCollection<'a> {
-    pub(crate) registry: &'a Registry,
+    pub(crate) store: &'a Store,
     pub(crate) holdings: &'a HoldingsService,
     /// Second clock that must confirm the end of a lease. `None`: a person started the run, and vouches for the clocks.
     pub(crate) clock: Option<SteadyClock>,
@@ -63,7 +64,7 @@ fn release_link(link: &UnusedLink) -> Command {
 impl GarbageCollection<'_> {
     pub(crate) async fn run(&self, is_urgent: bool) -> Result<JobResult, JobError> {
         // Even the person who starts a run may not know of this.
-        let is_time_ahead = self.registry.clock.now_ms() > now_ms() + MIN_REWIND_MS;
+        let is_time_ahead = self.store.clock().now_ms() > now_ms() + MIN_REWIND_MS;
         // The order matters: each step leaves more unused content for the next one.
         let images = if is_time_ahead { 0 } else { self.empty_trash().await? };
         let mut links = self.unlink().await?;
@@ -125,13 +126,13 @@ impl GarbageCollection<'_> {
             if response == Response::Dropped {
                 self.progress.done.fetch_add(1, Relaxed);
                 self.progress.freed_bytes.fetch_add(*size, Relaxed);
-                scanned_layers.extend(self.registry.is_layer_scanned(digest).then_some(*digest));
+                scanned_layers.extend(is_layer_scanned(self.store, digest).then_some(*digest));
                 early::record_dropped(&mut dropped, (*digest, *generation, *size));
             }
         })
         .await?;
         for layer in scanned_layers {
-            self.registry.delete_layer_inventory(&layer).await?;
+            delete_layer_inventory(self.store, &layer).await?;
         }
         Ok(dropped)
     }
@@ -151,7 +152,7 @@ impl GarbageCollection<'_> {
 
     /// Returns the unused content among the next rows after `from`.
     fn read_page<T>(&self, find: Find<T>, from: Option<Vec<u8>>) -> Result<SweepStep<T>, JobError> {
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.store.metadata().read_local()?;
         let log_ms = state::log_time(&reader)?;
         let now_ms = self.clock.map_or(log_ms, |clock| clock.now_ms().min(log_ms));
         Ok(tokio::task::block_in_place(|| find(&reader, from, PAGE_SIZE, now_ms))?)
@@ -164,7 +165,7 @@ impl GarbageCollection<'_> {
         command: impl Fn(&T) -> Command,
         mut on_response: impl FnMut(&T, Response),
     ) -> Result<(), JobError> {
-        let metadata = &self.registry.metadata;
+        let metadata = self.store.metadata();
         let mut from = None;
         loop {
             let page = self.read_page(find, from)?;

@@ -1,11 +1,12 @@
 //! Blobs without a good copy on any node.
 
-use crate::{Control, Result};
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use proto::admin::{DamagedBlob, DamagedBlobs};
+
+use crate::{Control, Result};
 
 const MAX_BLOBS: usize = 1000;
 /// Maximum number of repositories listed for each blob.

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use blobs::BlobStore;
 use cluster::{DroppedBlob, Metadata};
 use macros::boxed;
+use runtime::telemetry::log::error_chain;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio_util::sync::CancellationToken;
 
 use crate::storage::collection::IDLE_FACTOR;
-use node_core::telemetry::log::error_chain;
 
 /// Maximum length of the queue. Each entry takes about 100 bytes.
 const QUEUE_CAPACITY: usize = 250_000;

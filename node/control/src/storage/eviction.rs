@@ -23,22 +23,22 @@ use cluster_core::plan::cache::{self, EvictionInput, LocalCopy};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use copies::bucket::HomeBucket;
+use copies::deltas::Deltas;
+use copies::exchange::Holders;
+use copies::service::CopyService;
 use futures::{StreamExt as _, stream};
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use store::RegistryError;
+use store::prefetch::PinnedBlobsCache;
 use tokio::sync::broadcast::Receiver;
 
 use self::index::{CacheIndex, CopyKey};
 use self::keepers::Keepers;
 use self::release::Releases;
-use node_core::adapters::bucket::HomeBucket;
-use node_core::adapters::copies::CopyService;
-use node_core::adapters::deltas::Deltas;
-use node_core::adapters::exchange::Holders;
-use node_core::registry::RegistryError;
-use node_core::registry::prefetch::PinnedBlobsCache;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 /// Time between checks of the free disk space and of new copies while blobs are written. Writes between two checks must
 /// fit into the headroom, the disk space that is kept free.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::plan::cache::keep_reason;
 use cluster_core::plan::placement::PlacementNodes;
@@ -17,15 +18,14 @@ use proto::admin::holder::{
 use proto::admin::scan::ScanRequest;
 use proto::blob::BlobCopy;
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::identity::NodeId;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use store::prefetch::add_copies;
 
 use crate::names::{AuthorizedImage, find_image, kind_document};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::prefetch::add_copies;
-use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of possible sources in the response.
 const MAX_SOURCES: usize = 3;
@@ -95,14 +95,14 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
         control.node.holdings.held_bytes(&[this_node], &copies).await.remove(&this_node).unwrap_or_default();
     let mut blobs = Vec::with_capacity(copies.len());
     for ((copy, holders), held_bytes) in copies.iter().zip(holders).zip(held_bytes) {
-        let origins = control.registry.copies.fetches.origins(&copy.digest);
+        let origins = control.store.copies().fetches.origins(&copy.digest);
         blobs.push(BlobSources {
             digest: copy.digest.to_string(),
             size_bytes: copy.size,
             held_bytes,
             is_in_bucket: holders.is_in_bucket(),
             bucket_bytes: Some(
-                control.registry.copies.bucket().uses.download(&copy.digest).bytes.min(held_bytes),
+                control.store.copies().bucket().uses.download(&copy.digest).bytes.min(held_bytes),
             )
             .filter(|bytes| *bytes > 0),
             came_from: if held_bytes > 0 { origins.iter().map(source).collect() } else { Vec::new() },

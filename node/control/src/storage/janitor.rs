@@ -16,11 +16,10 @@ use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
-
-use node_core::registry::outbox::Outbox;
-use node_core::registry::{RegistryError, STAGING_MS};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::error_chain;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use store::outbox::Outbox;
+use store::{RegistryError, STAGING_MS};
 
 /// Time after which an upload that no client continues is removed.
 const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use auth::actor::Actor;
+use cluster_core::access::Action;
+use macros::boxed;
+use peer::exchange::{CrossRegionPolicy, PeerLocality};
+use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus, DeltaStatus};
+
 use super::bandwidth::BandwidthUsage;
 use super::holders::locality_document;
 use crate::{Control, Result};
-use cluster_core::access::Action;
-use macros::boxed;
-use node_core::auth::actor::Actor;
-use peer::exchange::{CrossRegionPolicy, PeerLocality};
-use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus, DeltaStatus};
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, usage: Arc<BandwidthUsage>) -> Result<BandwidthStatus> {

@@ -19,18 +19,18 @@ use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::repair::{self, Action, Limits, Reason, RepairInput, Step};
 use cluster_core::record::{BlobRecord, NodeKind, NodeState, REPLICAS};
 use cluster_core::state::{self, Page};
+use copies::service::CopyService;
 use futures::StreamExt as _;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
+use runtime::telemetry::log::error_chain;
+use store::RegistryError;
 use tokio_util::sync::CancellationToken;
 
 use self::schedule::{BlobSet, CheckResult, Role, Schedule};
 use super::bucket_copy::check_object;
-use node_core::adapters::copies::CopyService;
-use node_core::registry::RegistryError;
-use node_core::telemetry::log::error_chain;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Blobs read from the state at once.

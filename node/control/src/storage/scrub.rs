@@ -16,13 +16,13 @@ use cluster_core::state;
 use macros::boxed;
 use parking_lot::Mutex;
 use proto::digest::Digest;
+use runtime::telemetry::log::error_chain;
+use runtime::wall_clock::now_ms;
 use serde::{Deserialize, Serialize};
+use store::RegistryError;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use node_core::registry::RegistryError;
-use node_core::telemetry::log::{error_chain, now_ms};
 
 /// Time from the start of one pass to the start of the next, in milliseconds.
 const PASS_INTERVAL_MS: u64 = 7 * 24 * 3600 * 1000;

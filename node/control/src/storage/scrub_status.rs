@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use macros::boxed;
 use proto::admin::Scrub;
 
 use crate::storage::scrub::{ScrubPosition, ScrubState};
 use crate::{Control, Result};
-use node_core::auth::actor::Actor;
 
 #[boxed]
 pub async fn show(_: &Control, actor: &Actor, scrub: Arc<ScrubState>) -> Result<Scrub> {

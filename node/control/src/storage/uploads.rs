@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
+use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::record::{NodeKind, NodeState};
 use cluster_core::state;
 use futures::future::join_all;
-use node_core::auth::actor::Actor;
 use proto::admin::upload::{OpenUpload, Uploads};
 use proto::identity::NodeId;
 use proto::upload::UploadId;
@@ -73,7 +73,7 @@ pub fn cancel(control: &Control, actor: &Actor, id: &str) -> Result<Cancellation
     if id.node() != control.this_node() {
         return Ok(Cancellation::Elsewhere(id));
     }
-    let upload = control.registry.blobs.cancel_upload(id).ok_or(NO_UPLOAD)?;
+    let upload = control.store.blobs().cancel_upload(id).ok_or(NO_UPLOAD)?;
     tracing::info!(upload = %id, repository = upload.owner.repository, "an operator cancelled an upload");
     Ok(Cancellation::Done(upload_info(upload)))
 }
@@ -88,7 +88,7 @@ fn nodes_with_uploads(control: &Control) -> Result<Vec<NodeId>> {
 }
 
 fn uploads_here(control: &Control) -> Uploads {
-    let mut open = control.registry.blobs.open_uploads();
+    let mut open = control.store.blobs().open_uploads();
     let more = open.len() > MAX_UPLOADS;
     open.truncate(MAX_UPLOADS);
     Uploads { uploads: open.into_iter().map(upload_info).collect(), more, silent_nodes: Vec::new() }

@@ -1,14 +1,14 @@
-//! The HTTP API for OCI clients. The other APIs are in the crate `node` and use the same `registry` module.
+//! The HTTP API for OCI clients. The other APIs are in the crate `node` and use the same `images` and `layers` modules.
 
 pub mod body;
 pub mod observe;
 pub mod oci;
 pub mod upload_target;
 
+use auth::client_info::ClientInfo;
 use cluster_core::access::Caller;
 use cluster_core::command::Author;
 
-use crate::auth::client_info::ClientInfo;
 use crate::http::server::RequestContext;
 
 impl RequestContext {

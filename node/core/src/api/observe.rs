@@ -11,12 +11,12 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::Response;
 use parking_lot::Mutex;
+use runtime::telemetry::metrics::RequestMetrics;
 use tracing::field::{Empty, display};
 use tracing::{Instrument, Span};
 
 use crate::http::registry_host::request_host;
 use crate::http::server::RequestContext;
-use crate::telemetry::metrics::RequestMetrics;
 
 /// Longest path and reason in a log line, in characters.
 const MAX_LOGGED_CHARS: usize = 512;

@@ -14,11 +14,12 @@ use bytes::Bytes;
 use cluster_core::readiness::MIN_FREE_BYTES;
 use macros::boxed;
 use proto::identity::NodeId;
+use runtime::telemetry::log::error_chain;
+use store::Store;
+use store::upload_nodes::upload_nodes;
 
-use crate::adapters::request_forwarder::RequestForwarder;
+use crate::forwarder::RequestForwarder;
 use crate::http::server::RequestContext;
-use crate::registry::Registry;
-use crate::telemetry::log::error_chain;
 
 /// Header of requests between nodes: number of bytes that must be free where the upload begins.
 const NEEDED_BYTES: HeaderName = HeaderName::from_static("shoal-needed-bytes");
@@ -34,7 +35,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// request and this node has no room either.
 #[boxed]
 pub async fn start_elsewhere(
-    registry: &Registry,
+    store: &Store,
     forwarder: Option<&RequestForwarder>,
     parts: &Parts,
     connection: &RequestContext,
@@ -44,14 +45,14 @@ pub async fn start_elsewhere(
     let Some(forwarder) = forwarder else {
         let needed = parts.headers.get(NEEDED_BYTES).and_then(|bytes| bytes.to_str().ok()?.parse().ok());
         if let Some(needed) = needed {
-            registry.blobs.check_space(needed).await?;
+            store.blobs().check_space(needed).await?;
         }
         return Ok(None);
     };
-    let Some(needed) = missing_room(registry.blobs.volume_space().await?, size) else { return Ok(None) };
+    let Some(needed) = missing_room(store.blobs().volume_space().await?, size) else { return Ok(None) };
     let mut parts = parts.clone();
     parts.headers.insert(NEEDED_BYTES, HeaderValue::from(needed));
-    let nodes = registry.upload_nodes();
+    let nodes = upload_nodes(store);
     if nodes.is_empty() {
         return Ok(None);
     }
@@ -75,7 +76,7 @@ pub async fn start_elsewhere(
         if are_all_full { Err(BlobError::Full) } else { Ok(None) }
     };
     let Ok(found) = tokio::time::timeout(SEARCH_TIMEOUT, search).await else { return Ok(None) };
-    if found.is_err() && has_room(registry.blobs.available_bytes().await?, size) {
+    if found.is_err() && has_room(store.blobs().available_bytes().await?, size) {
         return Ok(None);
     }
     found

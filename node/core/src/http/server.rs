@@ -17,6 +17,9 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use peer::LogThrottle;
+use runtime::telemetry::metrics::ConnectionMetrics;
+use runtime::telemetry::open_files;
+pub use runtime::telemetry::request_id::RequestId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -32,9 +35,6 @@ use super::stream::{Activity, GuardedStream, MAX_UNSENT_BYTES};
 use super::tls::ACME_PROTOCOL;
 use super::tracked::{RequestActivity, TrackedBody};
 use super::trusted_proxies::TrustedProxies;
-use crate::telemetry::metrics::ConnectionMetrics;
-use crate::telemetry::open_files;
-pub use crate::telemetry::request_id::RequestId;
 
 /// Maximum number of open connections. Further ones wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 16_384;

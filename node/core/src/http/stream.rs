@@ -15,13 +15,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use runtime::telemetry::metrics::SentBytes;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use super::file_frames::FileFrames;
 use super::stalled::{StallTimer, StalledResponses};
-use crate::telemetry::metrics::SentBytes;
 
 /// Maximum time from the first byte of a request to the end of its head.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(10);

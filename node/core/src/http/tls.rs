@@ -12,9 +12,8 @@ use cluster_core::node_report::CertificateReport;
 use macros::boxed;
 use parking_lot::RwLock;
 use proto::text_file;
-use rustls::pki_types::pem;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio_util::sync::CancellationToken;
@@ -100,7 +99,7 @@ impl TlsFiles {
                 }
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => {
-                    let reason = crate::telemetry::log::error_chain(&error);
+                    let reason = runtime::telemetry::log::error_chain(&error);
                     tracing::error!(%reason, "cannot use the changed certificate: the old one stays in use");
                 }
                 Err(_) => return,

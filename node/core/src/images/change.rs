@@ -7,43 +7,59 @@ use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::name::Tag;
+use store::arrival::missing_parts;
+use store::push::store_manifest;
+use store::recall::refuse_recalled_manifest;
+use store::removal::remove;
+use store::{ManifestPut, ManifestRefusal, PutSource, RefusableResult, Removed, Store};
+use upstream::Upstreams;
 
-use crate::registry::Removed;
-use crate::registry::{ManifestPut, ManifestRefusal, PutSource, RefusableResult, Registry};
+use super::during_move::check_against_move;
 
 /// Stores a manifest and moves tags to it, all or none. An edge gets the push of an OCI client only if it cannot forward
 /// it, and keeps it in its outbox.
 #[boxed]
 pub async fn put(
-    registry: &Registry,
+    upstreams: &Upstreams,
     repository: &RepositoryId,
     put: ManifestPut,
     source: PutSource<'_>,
 ) -> RefusableResult<(), ManifestRefusal> {
-    match (&registry.outbox, source) {
+    match (upstreams.store().outbox(), source) {
         (Some(outbox), PutSource::Oci { host, .. }) => {
             if let Some(recalled) =
-                registry.refuse_recalled_manifest(repository, &put.digest, &put.manifest)?
+                refuse_recalled_manifest(upstreams.store(), repository, &put.digest, &put.manifest)?
             {
                 return Ok(Err(ManifestRefusal::Recalled(recalled)));
             }
             Ok(outbox.add_push(repository.clone(), put, host.to_owned()).await?)
         }
-        _ => registry.store_manifest(repository, put, source).await,
+        _ => put_in_cluster(upstreams, repository, put, source).await,
     }
+}
+
+/// During a move, what clients and copies store must agree with the source.
+pub(super) async fn put_in_cluster(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    put: ManifestPut,
+    source: PutSource<'_>,
+) -> RefusableResult<(), ManifestRefusal> {
+    if matches!(source, PutSource::Oci { .. } | PutSource::Ecr | PutSource::Cluster | PutSource::Copy(_))
+        && let Err(refusal) = check_against_move(upstreams, repository, &put).await?
+    {
+        return Ok(Err(refusal));
+    }
+    store_manifest(upstreams.store(), repository, put, source).await
 }
 
 /// Returns the warning for a client whose stored index lacks parts. An edge cannot tell: it has only queued the push.
 #[boxed]
-pub async fn sparse_warning(
-    registry: &Registry,
-    repository: &RepositoryId,
-    index: &Digest,
-) -> Option<String> {
-    if registry.outbox.is_some() {
+pub async fn sparse_warning(store: &Store, repository: &RepositoryId, index: &Digest) -> Option<String> {
+    if store.outbox().is_some() {
         return None;
     }
-    let missing = registry.missing_parts(repository, index).await.ok()?;
+    let missing = missing_parts(store, repository, index).await.ok()?;
     let (count, first) = (missing.len(), missing.first()?);
     Some(format!(
         "the repository lacks {count} of the entries of this index, such as {first}: pulls of those fail"
@@ -54,14 +70,14 @@ pub enum Deletion {
     /// Only the tag. Its image stays.
     Tag(Tag),
     /// One manifest, or one of its tags, by the rules of ECR's `BatchDeleteImage`. It bypasses the trash. Call
-    /// [`Registry::wait_until_applied`] after the last one of a request.
+    /// [`store::delete::wait_until_applied`] after the last one of a request.
     Manifest(ImageIdentifier),
 }
 
 /// Deletes what an OCI or ECR client names.
 #[boxed]
 pub async fn delete(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     deletion: Deletion,
     by: &Author,
@@ -74,5 +90,5 @@ pub async fn delete(
             (Some(digest), Removal::TagOrImage(tag))
         }
     };
-    registry.remove(RemoveImage::of_user(repository.clone(), image, removal), Some(by)).await
+    remove(store, RemoveImage::of_user(repository.clone(), image, removal), Some(by)).await
 }

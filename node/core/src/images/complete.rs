@@ -2,18 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use auth::actor::Actor;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::image::Whole;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::image_manifests::{entry_digests, is_own_tag};
+use store::arrival::missing_parts_at;
+use store::recall::recall_of_image;
+use store::{ManifestPut, RegistryError, Store};
+use upstream::lease::lease_for_copy;
+use upstream::whole_image::{fetch_whole_image, incomplete_attachments, whole_image};
+use upstream::{ImageLease, Requester, Upstreams, upstream_of};
 
 use super::{ImageError, may_fetch};
-use crate::auth::actor::Actor;
-use crate::registry::Registry;
-use crate::registry::upstream::{ImageLease, Requester};
-use crate::registry::{ManifestPut, RegistryError};
 
 /// Party that needs the image.
 #[derive(Clone, Copy)]
@@ -37,13 +40,13 @@ pub struct CompleteImage {
 /// Returns an image with everything that belongs to it. Cancel safe.
 #[boxed]
 pub async fn complete(
-    registry: &Registry,
+    upstreams: &Upstreams,
     repository: &RepositoryId,
     digest: Digest,
     completion: Completion<'_>,
 ) -> Result<CompleteImage, ImageError> {
-    let lease = registry.lease_for_copy(repository, digest).await?;
-    let upstream = registry.upstream_of(repository)?;
+    let lease = lease_for_copy(upstreams, repository, digest).await?;
+    let upstream = upstream_of(upstreams.store(), repository)?;
     if let Some(upstream) = &upstream {
         let requester = match completion {
             Completion::For(actor) => may_fetch(actor, repository, upstream)?.then_some(Requester::User),
@@ -51,25 +54,26 @@ pub async fn complete(
             Completion::Stored => None,
         };
         if let Some(requester) = requester {
-            registry
-                .fetch_whole_image(repository, digest, requester)
+            fetch_whole_image(upstreams, repository, digest, requester)
                 .await
                 .map_err(ImageError::of_upstream(upstream))?;
         }
     }
-    let (mut whole, mut left_out) = (registry.whole_image(repository, &digest).await??, BTreeSet::new());
+    let (mut whole, mut left_out) =
+        (whole_image(upstreams.store(), repository, &digest).await??, BTreeSet::new());
     if whole.manifests.is_empty() {
         return Err(ImageError::NotFound);
     }
-    if let Some(recalled) = registry.recall_of_image(repository, &digest)? {
+    if let Some(recalled) = recall_of_image(upstreams.store(), repository, &digest)? {
         return Err(ImageError::Recalled(recalled));
     }
     if upstream.is_some() {
-        left_out =
-            tokio::task::block_in_place(|| registry.incomplete_attachments(repository, &digest, &whole))?;
+        left_out = tokio::task::block_in_place(|| {
+            incomplete_attachments(upstreams.store(), repository, &digest, &whole)
+        })?;
     }
     for attachment in whole.digests().filter(|manifest| *manifest != digest) {
-        left_out.extend(registry.recall_of_image(repository, &attachment)?.map(|_| attachment));
+        left_out.extend(recall_of_image(upstreams.store(), repository, &attachment)?.map(|_| attachment));
     }
     whole.manifests.retain(|manifest| !left_out.contains(&manifest.digest));
     if !left_out.is_empty() && !matches!(completion, Completion::Stored) {
@@ -80,15 +84,15 @@ pub async fn complete(
 
 /// Whether a cache has brought the image, and has not fetched all its platforms and layers.
 pub(super) fn lacks_cached_parts(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<bool, RegistryError> {
-    let reader = registry.metadata.read_local()?;
+    let reader = store.metadata().read_local()?;
     if !state::image::image(&reader, repository, digest)?.is_some_and(|image| image.source().is_cache()) {
         return Ok(false);
     }
-    let missing = tokio::task::block_in_place(|| registry.missing_parts_at(&reader, repository, digest))?;
+    let missing = tokio::task::block_in_place(|| missing_parts_at(store, &reader, repository, digest))?;
     Ok(missing.is_some_and(|missing| !missing.is_empty()))
 }
 
@@ -96,26 +100,27 @@ pub(super) fn lacks_cached_parts(
 /// them. Hold the leases until that is done.
 #[boxed]
 pub async fn complete_cached(
-    registry: &Registry,
+    upstreams: &Upstreams,
     actor: &Actor,
     repository: &RepositoryId,
     manifests: &[Digest],
 ) -> Result<Vec<ImageLease>, ImageError> {
-    let upstream = registry.upstream_of(repository)?;
-    let Some(upstream) = upstream.filter(|upstream| upstream.import.is_none() && registry.edge.is_none())
+    let upstream = upstream_of(upstreams.store(), repository)?;
+    let Some(upstream) =
+        upstream.filter(|upstream| upstream.import.is_none() && upstreams.store().edge().is_none())
     else {
         return Ok(Vec::new());
     };
     let mut leases = Vec::new();
     for digest in manifests {
-        if !lacks_cached_parts(registry, repository, digest)? {
+        if !lacks_cached_parts(upstreams.store(), repository, digest)? {
             continue;
         }
         if !may_fetch(actor, repository, &upstream)? {
             return Err(ImageError::MayNotFetch);
         }
-        leases.push(registry.lease_for_copy(repository, *digest).await?);
-        let fetched = registry.fetch_whole_image(repository, *digest, Requester::User).await;
+        leases.push(lease_for_copy(upstreams, repository, *digest).await?);
+        let fetched = fetch_whole_image(upstreams, repository, *digest, Requester::User).await;
         fetched.map_err(ImageError::of_upstream(&upstream))?;
     }
     Ok(leases)
@@ -124,7 +129,7 @@ pub async fn complete_cached(
 /// Calls [`complete_cached`] for a push that sets a tag.
 #[boxed]
 pub async fn complete_for_push(
-    registry: &Registry,
+    upstreams: &Upstreams,
     actor: &Actor,
     repository: &RepositoryId,
     put: &ManifestPut,
@@ -133,6 +138,6 @@ pub async fn complete_for_push(
     if !put.manifest.kind.is_index() || !put.tags.iter().any(|tag| is_own_tag(tag, &put.digest)) {
         return Ok(Vec::new());
     }
-    complete_cached(registry, actor, repository, &[vec![put.digest], entry_digests(&put.manifest)].concat())
+    complete_cached(upstreams, actor, repository, &[vec![put.digest], entry_digests(&put.manifest)].concat())
         .await
 }

@@ -5,21 +5,30 @@
 
 mod change;
 mod complete;
+pub mod copy;
+mod during_move;
 mod pull;
 mod read;
 mod referrers;
 mod repeat;
+pub mod served;
+pub mod signatures;
 
 use std::sync::Arc;
 
-use crate::auth::actor::PolicyAction;
+use auth::actor::{AccessError, Actor, PolicyAction};
 use cluster::ReadError;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
+use gates::Gates;
+use gates::gate::GateDecision;
+use member::authority::edge::CutOff;
 use proto::admin::recall::Recalled;
 use proto::identity::NodeId;
 use proto::image_manifests::TooManyManifests;
 use proto::upstream::Upstream;
+use store::{RegistryError, Store};
+use upstream::{UpstreamError, Upstreams, fetching_node};
 
 pub use self::change::{Deletion, delete, put, sparse_warning};
 pub use self::complete::{CompleteImage, Completion, complete, complete_cached, complete_for_push};
@@ -29,12 +38,40 @@ pub(crate) use self::read::read;
 pub use self::read::{Read, ReadImage, read_here};
 pub use self::referrers::{ReferrerList, ReferrerQuery, referrers};
 pub(crate) use self::repeat::EarlierRead;
-use crate::auth::actor::{AccessError, Actor};
-use crate::authority::edge::CutOff;
-use crate::registry::gate::GateDecision;
-pub(crate) use crate::registry::upstream::Fetcher;
-use crate::registry::upstream::UpstreamError;
-use crate::registry::{Registry, RegistryError};
+use self::served::ServedImages;
+pub(crate) use upstream::Fetcher;
+
+/// Everything that a read or a change of an image may need. Clones share it.
+#[derive(Clone)]
+pub struct Images {
+    gates: Gates,
+    upstreams: Upstreams,
+    served: ServedImages,
+}
+
+impl Images {
+    /// `gates` and `upstreams` must share one store.
+    pub fn new(gates: Gates, upstreams: Upstreams) -> Self {
+        Self { gates, upstreams, served: ServedImages::default() }
+    }
+
+    pub fn store(&self) -> &Store {
+        self.gates.store()
+    }
+
+    pub fn gates(&self) -> &Gates {
+        &self.gates
+    }
+
+    pub fn upstreams(&self) -> &Upstreams {
+        &self.upstreams
+    }
+
+    /// Images whose signatures an edge keeps.
+    pub fn served(&self) -> &ServedImages {
+        &self.served
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
@@ -145,16 +182,16 @@ pub fn may_fetch(actor: &Actor, repository: &RepositoryId, upstream: &Upstream) 
 
 /// Chooses the node that asks upstream. An edge cannot do so for its clients.
 pub(crate) fn fetcher(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     route: Route,
 ) -> Result<Fetcher, RegistryError> {
     Ok(match route {
         Route::Here => Fetcher::ThisNode,
         Route::Cached => Fetcher::Failed,
-        Route::Anywhere => match registry.fetching_node(repository)? {
+        Route::Anywhere => match fetching_node(store, repository)? {
             Some(node) => Fetcher::Other(node),
-            None if registry.edge.is_none() => Fetcher::ThisNode,
+            None if store.edge().is_none() => Fetcher::ThisNode,
             None => Fetcher::CutOff,
         },
     })
@@ -162,7 +199,7 @@ pub(crate) fn fetcher(
 
 /// Whether a check for content that has failed with `error` is answered with "not found", so that a push can go on.
 pub fn counts_as_missing(
-    registry: &Registry,
+    store: &Store,
     actor: &Actor,
     repository: &RepositoryId,
     error: &ImageError,
@@ -170,7 +207,7 @@ pub fn counts_as_missing(
     let is_outage = match error {
         ImageError::Upstream { source, .. } => source.is_outage(),
         ImageError::CutOff(_) | ImageError::Registry(RegistryError::Read(ReadError::Unavailable(_))) => {
-            registry.edge.as_ref().is_some_and(|edge| edge.accepts_pushes())
+            store.edge().is_some_and(|edge| edge.accepts_pushes())
         }
         _ => false,
     };

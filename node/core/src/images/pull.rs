@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use auth::actor::{AccessError, Actor};
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
+use gates::gate::{GateDecision, check_image, remember_passed_blobs, scan_for_gate};
 use proto::digest::Digest;
 use proto::name::Reference;
+use store::RegistryError;
+use store::recall::recall_of_image;
 
-use super::ImageError;
-use crate::auth::actor::{AccessError, Actor};
-use crate::registry::gate::GateDecision;
-use crate::registry::{Registry, RegistryError};
+use super::{ImageError, Images};
 
 /// Why an image is read. Replication and this cluster's exports read the state directly: they are exempt from all of
 /// this.
@@ -84,7 +85,7 @@ impl Purpose {
 /// One caller's read of one image.
 #[derive(Clone, Copy)]
 pub(crate) struct Pull<'a> {
-    pub(crate) registry: &'a Registry,
+    pub(crate) images: &'a Images,
     pub(crate) actor: &'a Actor,
     pub(crate) repository: &'a RepositoryId,
     pub(crate) reference: &'a Reference,
@@ -97,29 +98,29 @@ impl Pull<'_> {
         &self,
         digest: &Digest,
     ) -> Result<Option<Arc<GateDecision>>, RegistryError> {
-        let Self { registry, repository, purpose, .. } = *self;
+        let Self { images, repository, purpose, .. } = *self;
         if purpose != Purpose::Scan
-            && let Some(decision) = registry.check_image(repository, digest).await?
+            && let Some(decision) = check_image(images.gates(), repository, digest).await?
         {
-            registry.scan_for_gate(repository, &decision).await;
+            scan_for_gate(images.store(), repository, &decision).await;
             if !decision.reasons.is_empty() {
                 return Ok(Some(decision));
             }
-            registry.remember_passed_blobs(repository, digest, &decision)?;
+            remember_passed_blobs(images.gates(), repository, digest, &decision)?;
         }
         Ok(None)
     }
 
     /// Refuses a recalled image, except to a scanner.
     pub(super) fn refuse_recalled(&self, digest: &Digest) -> Result<(), ImageError> {
-        let Self { registry, actor, repository, reference, purpose } = *self;
-        let recalled = registry.recall_of_image(repository, digest)?;
+        let Self { images, actor, repository, reference, purpose } = *self;
+        let recalled = recall_of_image(images.store(), repository, digest)?;
         let Some(recalled) = recalled.filter(|_| purpose != Purpose::Scan) else { return Ok(()) };
         // After a refusal, the client would not push the fixed image under this tag.
         if matches!(reference, Reference::Tag(_)) && purpose.precedes_push(actor, repository)? {
             return Err(ImageError::NotFound);
         }
-        registry.recalls.record_refusal(repository, digest, &recalled);
+        images.store().recalls().record_refusal(repository, digest, &recalled);
         if purpose.is_audited() {
             actor.record_pull(repository, reference, digest, Some(recalled.to_string()));
         }
@@ -128,10 +129,10 @@ impl Pull<'_> {
 
     /// Applies the gate. Returns its decision if the image is served although it does not pass.
     pub(super) async fn admit(&self, digest: &Digest) -> Result<Option<Arc<GateDecision>>, ImageError> {
-        let Self { registry, actor, repository, reference, purpose } = *self;
+        let Self { images, actor, repository, reference, purpose } = *self;
         let Some(decision) = self.violation(digest).await? else { return Ok(None) };
         let is_served = decision.is_allowed() || purpose.is_exempt(actor, repository, &decision)?;
-        registry.gates.record_violation(repository, digest, &decision, is_served);
+        images.gates().state().record_violation(repository, digest, &decision, is_served);
         if is_served {
             return Ok(Some(decision));
         }
@@ -156,11 +157,11 @@ impl Pull<'_> {
 
     /// The part of [`Self::record`] for the node that found the image.
     pub(crate) fn record_use(&self, digest: &Digest) -> Result<(), RegistryError> {
-        let Self { registry, actor, repository, purpose, .. } = *self;
+        let Self { images, actor, repository, purpose, .. } = *self;
         if purpose.is_use() {
-            registry.record_pull(actor.caller(), repository, digest)?;
-            if registry.edge.is_some() {
-                registry.served.add(repository, *digest);
+            images.store().record_pull(actor.caller(), repository, digest)?;
+            if images.store().edge().is_some() {
+                images.served().add(repository, *digest);
             }
         }
         Ok(())

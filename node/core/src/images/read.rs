@@ -3,22 +3,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::actor::{AccessError, Actor};
 use cluster_core::key::RepositoryId;
+use gates::gate::{GateDecision, check_image};
 use macros::boxed;
+use member::authority::edge::CutOff;
 use proto::digest::Digest;
 use proto::ecr::OperationName;
 use proto::name::Reference;
 use proto::upstream::Upstream;
+use store::FoundManifest;
+use store::arrival::lease_for_push;
+use store::outbox::lookup::queued_push;
+use store::pull::{find_manifest, read_manifest};
+use upstream::referrers::referrers_age;
+use upstream::rest::fetch_rest;
+use upstream::watch::is_served_as_new;
+use upstream::{Freshness, ReadOptions, Reading, revalidate, upstream_of, upstream_of_image};
 
 use super::complete::lacks_cached_parts;
+use super::signatures::fetch_signatures;
 use super::{
-    Answer, Checked, Fetcher, Forward, ImageError, Intent, Pull, Purpose, Route, fetcher, may_fetch,
+    Answer, Checked, Fetcher, Forward, ImageError, Images, Intent, Pull, Purpose, Route, fetcher, may_fetch,
 };
-use crate::auth::actor::{AccessError, Actor};
-use crate::authority::edge::CutOff;
-use crate::registry::gate::GateDecision;
-use crate::registry::upstream::{Freshness, ReadOptions, Reading, revalidate};
-use crate::registry::{FoundManifest, Registry};
 
 /// Time after which upstream is asked again for missing signatures. An image is often signed shortly after its push.
 const MISSING_SIGNATURES_TTL: Duration = Duration::from_secs(30);
@@ -47,7 +54,7 @@ pub struct ReadImage {
 /// Returns a manifest, or the node that has to return it. The caller [records](Pull::record) the pull.
 #[boxed]
 pub(crate) async fn read(
-    registry: &Registry,
+    images: &Images,
     actor: &Actor,
     repository: &RepositoryId,
     reference: &Reference,
@@ -60,14 +67,14 @@ pub(crate) async fn read(
         };
         actor.require_on_image(OperationName::BatchGetImage, repository, tags)?;
     }
-    let reader = Reader { registry, actor, repository, read };
+    let reader = Reader { images, actor, repository, read };
     // A client that finds a manifest before a push skips it with its layers. So a cache shows it only what is stored.
     let precedes_push = read.purpose.precedes_push(actor, repository)?;
     let asks =
         |upstream: &Upstream| read.purpose.asks_upstream() && (upstream.import.is_some() || !precedes_push);
-    match registry.upstream_of(repository)?.filter(asks) {
+    match upstream_of(images.store(), repository)?.filter(asks) {
         // Boxed, so that its memory is not part of every read.
-        Some(upstream) if registry.queued_push(repository, reference)?.is_none() => {
+        Some(upstream) if queued_push(images.store(), repository, reference)?.is_none() => {
             Box::pin(reader.read_through(&upstream, reference)).await
         }
         _ => {
@@ -91,16 +98,16 @@ pub(crate) async fn read(
 /// Reads an image and records the pull, for an API that forwards no requests.
 #[boxed]
 pub async fn read_here(
-    registry: &Registry,
+    images: &Images,
     actor: &Actor,
     repository: &RepositoryId,
     reference: &Reference,
     purpose: Purpose,
 ) -> Result<ReadImage, ImageError> {
     let here = Read { purpose, needs_content: true, wants_newest: false, route: Route::Here };
-    match read(registry, actor, repository, reference, here).await {
+    match read(images, actor, repository, reference, here).await {
         Ok(Answer::Here(image)) => {
-            Pull { registry, actor, repository, reference, purpose }.record(&image.manifest.digest)?;
+            Pull { images, actor, repository, reference, purpose }.record(&image.manifest.digest)?;
             Ok(image)
         }
         Ok(Answer::Forward(_)) | Err(ImageError::MayNotFetch) => Err(ImageError::NotFound),
@@ -110,7 +117,7 @@ pub async fn read_here(
 }
 
 struct Reader<'a> {
-    registry: &'a Registry,
+    images: &'a Images,
     actor: &'a Actor,
     repository: &'a RepositoryId,
     read: Read,
@@ -118,11 +125,12 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     async fn find(&self, reference: &Reference) -> Result<(FoundManifest, Vec<u8>), ImageError> {
-        let Self { registry, repository, .. } = *self;
+        let Self { images, repository, .. } = *self;
         let found = if self.read.needs_content {
-            registry.read_manifest(repository, reference).await?
+            read_manifest(images.store(), repository, reference).await?
         } else {
-            let found = registry.find_before_push(registry.find_manifest(repository, reference)).await?;
+            let found =
+                images.store().find_before_push(find_manifest(images.store(), repository, reference)).await?;
             found.map(|found| (found, Vec::new()))
         };
         found.ok_or(ImageError::NotFound)
@@ -130,10 +138,10 @@ impl Reader<'_> {
 
     /// Whether a client that is about to push may rely on a stored manifest. If it asks by digest, that is leased.
     async fn may_be_skipped(&self, reference: &Reference, digest: Digest) -> Result<bool, ImageError> {
-        let Self { registry, repository, .. } = *self;
-        Ok(!lacks_cached_parts(registry, repository, &digest)?
+        let Self { images, repository, .. } = *self;
+        Ok(!lacks_cached_parts(images.store(), repository, &digest)?
             && (matches!(reference, Reference::Tag(_))
-                || registry.lease_for_push(repository, digest).await?))
+                || lease_for_push(images.store(), repository, digest).await?))
     }
 
     /// A client that pushes its own image below the prefix of a cache first checks whether the manifest exists.
@@ -146,18 +154,20 @@ impl Reader<'_> {
         upstream: &Upstream,
         reference: &Reference,
     ) -> Result<Answer<ReadImage>, ImageError> {
-        let Self { registry, actor, repository, read } = *self;
-        let (cache, may_fetch) = (&registry.upstreams, may_fetch(actor, repository, upstream)?);
+        let Self { images, actor, repository, read } = *self;
+        let may_fetch = may_fetch(actor, repository, upstream)?;
         let options = ReadOptions {
             wants_newest: read.wants_newest,
             needs_layers: read.needs_content,
             may_precede_push: self.may_precede_push()?,
         };
         let fetcher = || match may_fetch {
-            true => fetcher(registry, repository, read.route).unwrap_or(Fetcher::Failed),
+            true => fetcher(images.store(), repository, read.route).unwrap_or(Fetcher::Failed),
             false => Fetcher::Denied,
         };
-        let reading = cache.read(registry, repository, upstream, reference, options, &fetcher).await?;
+        let reading =
+            upstream::read::read(images.upstreams(), repository, upstream, reference, options, &fetcher)
+                .await?;
         let resolved = match reading.map_err(ImageError::of_upstream(upstream))? {
             Reading::Served(resolved) => resolved,
             Reading::Forward { node, is_cached } => {
@@ -182,8 +192,12 @@ impl Reader<'_> {
                 }
                 // Without an answer, the gate decides with the stored signatures.
                 Fetcher::ThisNode => {
-                    _ = revalidate(repository, None, registry.fetch_signatures(repository, upstream, &digest))
-                        .await
+                    _ = revalidate(
+                        repository,
+                        None,
+                        fetch_signatures(images.upstreams(), repository, upstream, &digest),
+                    )
+                    .await
                 }
                 Fetcher::Failed | Fetcher::CutOff | Fetcher::Denied => {}
             }
@@ -194,28 +208,30 @@ impl Reader<'_> {
         if resolved.fetches_rest
             && (admitted.is_err() || (read.needs_content && read.purpose != Purpose::Copy))
         {
-            cache.fetch_rest(registry, repository, upstream, reference, &resolved);
+            fetch_rest(images.upstreams(), repository, upstream, reference, &resolved);
         }
         let ((manifest, content), freshness) =
             (resolved.manifest.ok_or(ImageError::NotFound)?, resolved.freshness);
-        let is_new = registry.is_served_as_new(repository, upstream, reference)?;
+        let is_new = is_served_as_new(images.store(), repository, upstream, reference)?;
         Ok(Answer::Here(ReadImage { manifest, content, freshness, violation: admitted?, is_new }))
     }
 
     /// Whether upstream has to be asked, because the gate would refuse a cached image without more signatures.
     async fn lacks_signatures(&self, upstream: &Upstream, digest: &Digest) -> Result<bool, ImageError> {
-        let Self { registry, repository, .. } = *self;
-        let age = || registry.upstreams.referrers_age(repository, upstream, *digest, registry.clock.now_ms());
+        let Self { images, repository, .. } = *self;
+        let age = || {
+            referrers_age(images.upstreams(), repository, upstream, *digest, images.store().clock().now_ms())
+        };
         Ok(
-            registry.check_image(repository, digest).await?.is_some_and(|decision| decision.lacks_signatures())
+            check_image(images.gates(), repository, digest).await?.is_some_and(|decision| decision.lacks_signatures())
             // Signatures may be pushed after their image, so they are checked more often than tags.
             && age().is_none_or(|(age, _)| age >= MISSING_SIGNATURES_TTL)
-            && registry.upstream_of_image(repository, digest)?.is_some(),
+            && upstream_of_image(images.store(), repository, digest)?.is_some(),
         )
     }
 
     fn pull<'a>(&'a self, reference: &'a Reference) -> Pull<'a> {
-        let Self { registry, actor, repository, read: Read { purpose, .. } } = *self;
-        Pull { registry, actor, repository, reference, purpose }
+        let Self { images, actor, repository, read: Read { purpose, .. } } = *self;
+        Pull { images, actor, repository, reference, purpose }
     }
 }

@@ -1,14 +1,15 @@
 //! Lists the manifests that refer to an image. A cache asks upstream first.
 
+use auth::actor::Actor;
 use cluster_core::key::RepositoryId;
 use macros::boxed;
+use member::authority::edge::CutOff;
 use proto::digest::Digest;
+use store::ReferrerRow;
+use upstream::referrers::{referrers_age, refresh_referrers};
+use upstream::{Freshness, Upstreams, Withdrawals, revalidate, upstream_of_image};
 
 use super::{Answer, Checked, Fetcher, Forward, ImageError, Route, fetcher, may_fetch};
-use crate::auth::actor::Actor;
-use crate::authority::edge::CutOff;
-use crate::registry::upstream::{Freshness, Withdrawals, revalidate};
-use crate::registry::{ReferrerRow, Registry};
 
 /// Size of a page, in bytes. It is large, because some clients read only the first page.
 const MAX_PAGE_SIZE: usize = 4 << 20;
@@ -35,24 +36,27 @@ pub struct ReferrerList {
 /// The API has authorized the caller. One that may only pull what is cached gets the cached list, even if that is empty.
 #[boxed]
 pub async fn referrers(
-    registry: &Registry,
+    upstreams: &Upstreams,
     actor: &Actor,
     repository: &RepositoryId,
     query: ReferrerQuery,
 ) -> Result<Answer<ReferrerList>, ImageError> {
     let ReferrerQuery { subject, artifact_type, after, wants_newest, route } = query;
-    let (cache, mut freshness) = (&registry.upstreams, Freshness::Current);
-    if let Some(upstream) = registry.upstream_of_image(repository, &subject)?
+    let (cache, mut freshness) = (&upstreams, Freshness::Current);
+    if let Some(upstream) = upstream_of_image(upstreams.store(), repository, &subject)?
         && let (age, is_valid) =
-            cache.referrers_age(repository, &upstream, subject, registry.clock.now_ms()).unzip()
+            referrers_age(cache, repository, &upstream, subject, upstreams.store().clock().now_ms()).unzip()
         && (wants_newest || is_valid != Some(true))
         && may_fetch(actor, repository, &upstream)?
     {
-        let is_cached =
-            age.is_some() || !registry.referrers(repository, &subject, None, None, 1).await?.0.is_empty();
+        let is_cached = age.is_some()
+            || !store::pull::referrers(upstreams.store(), repository, &subject, None, None, 1)
+                .await?
+                .0
+                .is_empty();
         let refresh =
-            || cache.refresh_referrers(registry, repository, &upstream, subject, Withdrawals::UnlessGated);
-        match fetcher(registry, repository, route)? {
+            || refresh_referrers(upstreams, repository, &upstream, subject, Withdrawals::UnlessGated);
+        match fetcher(upstreams.store(), repository, route)? {
             Fetcher::ThisNode if is_cached => freshness = revalidate(repository, age, refresh()).await,
             Fetcher::ThisNode => refresh().await.map_err(ImageError::of_upstream(&upstream))?,
             Fetcher::Other(node) => {
@@ -62,6 +66,8 @@ pub async fn referrers(
             Fetcher::CutOff | Fetcher::Failed | Fetcher::Denied => freshness = Freshness::Stale(age),
         }
     }
-    let (rows, next) = registry.referrers(repository, &subject, artifact_type, after, MAX_PAGE_SIZE).await?;
+    let (rows, next) =
+        store::pull::referrers(upstreams.store(), repository, &subject, artifact_type, after, MAX_PAGE_SIZE)
+            .await?;
     Ok(Answer::Here(ReferrerList { rows, next, freshness }))
 }

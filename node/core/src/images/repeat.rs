@@ -1,12 +1,12 @@
 //! Repeats a client's read of an image at a full node, without looking the image up again.
 
+use auth::actor::Actor;
 use cluster_core::key::RepositoryId;
 use proto::digest::Digest;
 use proto::name::Reference;
+use store::{RegistryError, Store};
 
-use super::{Pull, Purpose};
-use crate::auth::actor::Actor;
-use crate::registry::{Registry, RegistryError};
+use super::{Images, Pull, Purpose};
 
 /// A successful read in a repository that has no upstream.
 pub(crate) struct EarlierRead {
@@ -20,22 +20,22 @@ pub(crate) struct EarlierRead {
 
 impl EarlierRead {
     /// At an edge, a read also depends on its contact with the cluster, and on its outbox.
-    pub(crate) fn is_repeatable_at(registry: &Registry) -> bool {
-        registry.edge.is_none()
+    pub(crate) fn is_repeatable_at(store: &Store) -> bool {
+        store.edge().is_none()
     }
 
     /// Counts and records one more pull. `false`: the result may be another now, and nothing was counted.
-    pub(crate) async fn repeat(&self, registry: &Registry, actor: &Actor) -> Result<bool, RegistryError> {
+    pub(crate) async fn repeat(&self, images: &Images, actor: &Actor) -> Result<bool, RegistryError> {
         let Self { index, repository, reference, purpose, digest } = self;
         if matches!(reference, Reference::Tag(_)) {
-            registry.metadata.wait_until_current().await?;
+            images.store().metadata().wait_until_current().await?;
         }
-        let pull = Pull { registry, actor, repository, reference, purpose: *purpose };
+        let pull = Pull { images, actor, repository, reference, purpose: *purpose };
         // A gate also depends on the date and on the advisories of this node.
-        if registry.metadata.applied_index() != *index || pull.violation(digest).await?.is_some() {
+        if images.store().metadata().applied_index() != *index || pull.violation(digest).await?.is_some() {
             return Ok(false);
         }
-        registry.count_request(&repository.registry, actor.caller())?;
+        images.store().count_request(&repository.registry, actor.caller())?;
         pull.record(digest)?;
         Ok(true)
     }

@@ -9,10 +9,10 @@ use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upstream::Upstream;
-
-use crate::registry::upstream::PassedLayer;
-use crate::registry::{Registry, RegistryResult};
-use crate::telemetry::log::error_chain;
+use runtime::telemetry::log::error_chain;
+use store::RegistryResult;
+use upstream::layer::pass_on;
+use upstream::{PassedLayer, Upstreams, fetching_node, upstream_of};
 
 /// Time limit for the response of upstream. The client has already waited for the bucket.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ pub struct Fallbacks<'a> {
     pub nodes: Vec<NodeId>,
     /// The first error is a lack of room, but the layer would have passed through if the bucket worked.
     pub is_bucket_at_fault: bool,
-    registry: &'a Registry,
+    upstreams: &'a Upstreams,
     repository: &'a RepositoryId,
     digest: Digest,
     upstream: Option<Upstream>,
@@ -37,39 +37,39 @@ pub struct Fallbacks<'a> {
 
 /// The cluster had stored the layer, so whoever may read it needs no permission to cause a fetch.
 pub fn fallbacks<'a>(
-    registry: &'a Registry,
+    upstreams: &'a Upstreams,
     repository: &'a RepositoryId,
     digest: Digest,
     record: &BlobRecord,
     failure: Failure,
 ) -> RegistryResult<Fallbacks<'a>> {
     let (this, is_in_bucket, mut nodes) =
-        (registry.copies.own_receipt().node, record.copies.is_in_bucket(), Vec::new());
+        (upstreams.store().copies().own_receipt().node, record.copies.is_in_bucket(), Vec::new());
     if failure == Failure::NoRoom {
         nodes.extend(record.copies.senders_to(this));
         nodes.extend(
             is_in_bucket
-                .then(|| registry.copies.fetches.connect().downloaders(&digest))
+                .then(|| upstreams.store().copies().fetches.connect().downloaders(&digest))
                 .into_iter()
                 .flatten(),
         );
         nodes.retain(|node| *node != this);
     }
-    let mut upstream = registry.upstream_of(repository)?.filter(|_| is_in_bucket);
+    let mut upstream = upstream_of(upstreams.store(), repository)?.filter(|_| is_in_bucket);
     // An edge cannot ask upstream itself.
-    if upstream.take_if(|_| registry.edge.is_some()).is_some() {
-        nodes.extend(registry.fetching_node(repository)?);
+    if upstream.take_if(|_| upstreams.store().edge().is_some()).is_some() {
+        nodes.extend(fetching_node(upstreams.store(), repository)?);
     }
     let is_bucket_at_fault = is_in_bucket && failure == Failure::NoRoom;
-    Ok(Fallbacks { nodes, is_bucket_at_fault, registry, repository, digest, upstream })
+    Ok(Fallbacks { nodes, is_bucket_at_fault, upstreams, repository, digest, upstream })
 }
 
 impl Fallbacks<'_> {
     /// Returns the whole layer from upstream, without storing it.
     #[boxed]
     pub async fn upstream_bytes(&self) -> Option<PassedLayer> {
-        let Self { registry, repository, digest, .. } = *self;
-        let passed = registry.upstreams.pass_on(registry, repository, self.upstream.as_ref()?, digest);
+        let Self { upstreams, repository, digest, .. } = *self;
+        let passed = pass_on(upstreams, repository, self.upstream.as_ref()?, digest);
         match tokio::time::timeout(UPSTREAM_TIMEOUT, passed).await {
             Ok(Ok(layer)) => return Some(layer),
             Ok(Err(error)) => log_failure(&digest, &error),

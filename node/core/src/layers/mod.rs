@@ -6,7 +6,17 @@ mod upload;
 
 use std::sync::Arc;
 
+use auth::actor::Actor;
 use blobs::BlobCopy;
+use gates::Gates;
+use gates::gate::check_blob;
+use member::authority::edge::CutOff;
+use store::Store;
+use store::fetch::{has_bucket_lost, has_bytes};
+use store::pull::{find_blob, may_skip_upload};
+use store::recall::refuse_recalled_digest;
+use upstream::layer::pass_on;
+use upstream::{HELD_BACK_SIZE, LayerImport, PassedLayer, Upstreams, upstream_of};
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::BlobRecord;
@@ -20,11 +30,9 @@ pub use self::upload::{
     append, check_start, commit, commit_again, find_ecr_upload, is_safely_stored, room, start_ecr_upload,
     was_committed, was_completed,
 };
-use crate::auth::actor::Actor;
-use crate::authority::edge::CutOff;
-use crate::images::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
-use crate::registry::Registry;
-use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport, PassedLayer};
+use crate::images::{
+    Answer, Checked, Fetcher, Forward, ImageError, Images, Intent, Route, fetcher, may_fetch,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -62,49 +70,51 @@ pub enum Layer {
 /// Returns a layer, or the node that has to return it. Dropping the future does not stop a fetch.
 #[boxed]
 pub async fn open(
-    registry: &Registry,
+    images: &Images,
     actor: &Actor,
     repository: &RepositoryId,
     digest: Digest,
     open: Open,
 ) -> Result<Answer<Layer>, ImageError> {
     match open.purpose {
-        Purpose::Pull | Purpose::Download => admit(registry, repository, &digest).await?,
-        Purpose::Check | Purpose::Address => refuse_recalled(registry, repository, &digest)?,
+        Purpose::Pull | Purpose::Download => admit(images.gates(), repository, &digest).await?,
+        Purpose::Check | Purpose::Address => refuse_recalled(images.store(), repository, &digest)?,
         Purpose::Scan => {}
     }
     let is_check = open.purpose == Purpose::Check;
     let pushes = is_check && Intent::of(actor, repository)? == Intent::Push;
-    let lookup = registry.find_blob(repository, &digest);
-    let mut found = if is_check { registry.find_before_push(lookup).await? } else { lookup.await? };
+    let lookup = find_blob(images.store(), repository, &digest);
+    let mut found = if is_check { images.store().find_before_push(lookup).await? } else { lookup.await? };
     // Clients that push send a missing blob themselves, so it is not fetched from upstream for them.
     if found.is_none() && !pushes && open.purpose != Purpose::Download {
-        if let Some(upstream) = registry.upstream_of(repository)?
+        if let Some(upstream) = upstream_of(images.store(), repository)?
             && let Some(answer) =
-                Box::pin(fetch(registry, actor, (repository, &upstream), digest, open)).await?
+                Box::pin(fetch(images.upstreams(), actor, (repository, &upstream), digest, open)).await?
         {
             return Ok(answer);
         }
-        found = registry.find_blob(repository, &digest).await?;
+        found = find_blob(images.store(), repository, &digest).await?;
     }
     let (mut copy, mut record) = found.ok_or(ImageError::NotFound)?;
     if open.purpose == Purpose::Pull
-        && registry.has_bucket_lost(&record)
-        && let Some(upstream) = registry.upstream_of(repository)?
-        && !registry.blobs.has_copy(&digest, copy.generation).await.unwrap_or(false)
+        && has_bucket_lost(images.store(), &record)
+        && let Some(upstream) = upstream_of(images.store(), repository)?
+        && !images.store().blobs().has_copy(&digest, copy.generation).await.unwrap_or(false)
     {
-        match Box::pin(fetch(registry, actor, (repository, &upstream), digest, open)).await {
+        match Box::pin(fetch(images.upstreams(), actor, (repository, &upstream), digest, open)).await {
             Ok(Some(answer)) => return Ok(answer),
             Ok(None) => {}
             Err(error) => fallback::log_failure(&digest, &error),
         }
-        (copy, record) = registry.find_blob(repository, &digest).await?.ok_or(ImageError::NotFound)?;
+        (copy, record) = find_blob(images.store(), repository, &digest).await?.ok_or(ImageError::NotFound)?;
     }
     // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked for
     // callers that may push, and after damage was found.
     let exists = match pushes {
-        true => registry.may_skip_upload(repository, &copy, &record).await?,
-        false if is_check && registry.blobs.is_damaged(&digest) => registry.has_bytes(&copy, &record).await,
+        true => may_skip_upload(images.store(), repository, &copy, &record).await?,
+        false if is_check && images.store().blobs().is_damaged(&digest) => {
+            has_bytes(images.store(), &copy, &record).await
+        }
         false => true,
     };
     if !exists {
@@ -113,29 +123,25 @@ pub async fn open(
     Ok(Answer::Here(Layer::Stored(copy, record)))
 }
 
-fn refuse_recalled(
-    registry: &Registry,
-    repository: &RepositoryId,
-    digest: &Digest,
-) -> Result<(), ImageError> {
-    registry.refuse_recalled_digest(repository, digest)?.map(ImageError::Recalled).map_or(Ok(()), Err)
+fn refuse_recalled(store: &Store, repository: &RepositoryId, digest: &Digest) -> Result<(), ImageError> {
+    refuse_recalled_digest(store, repository, digest)?.map(ImageError::Recalled).map_or(Ok(()), Err)
 }
 
 /// Refuses a layer that is recalled, or that only images contain which the gate refuses.
 pub(crate) async fn admit(
-    registry: &Registry,
+    gates: &Gates,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<(), ImageError> {
-    refuse_recalled(registry, repository, digest)?;
-    let Some(decision) = registry.check_blob(repository, digest).await? else { return Ok(()) };
-    registry.gates.record_violation(repository, digest, &decision, false);
+    refuse_recalled(gates.store(), repository, digest)?;
+    let Some(decision) = check_blob(gates, repository, digest).await? else { return Ok(()) };
+    gates.state().record_violation(repository, digest, &decision, false);
     Err(ImageError::Gate(decision))
 }
 
 /// `None`: upstream does not have the layer, or it is stored now.
 async fn fetch(
-    registry: &Registry,
+    upstreams: &Upstreams,
     actor: &Actor,
     (repository, upstream): (&RepositoryId, &Upstream),
     digest: Digest,
@@ -146,8 +152,12 @@ async fn fetch(
     }
     // During a move, each full node fetches for its own clients. A forwarded layer would break off if the other node
     // fails, and unlike a public registry, the source does not count downloads.
-    let route = if upstream.import.is_some() && registry.edge.is_none() { Route::Here } else { open.route };
-    match fetcher(registry, repository, route)? {
+    let route = if upstream.import.is_some() && upstreams.store().edge().is_none() {
+        Route::Here
+    } else {
+        open.route
+    };
+    match fetcher(upstreams.store(), repository, route)? {
         Fetcher::ThisNode => {}
         Fetcher::Failed | Fetcher::Denied => return Ok(None),
         Fetcher::CutOff => return Err(CutOff.into()),
@@ -155,8 +165,8 @@ async fn fetch(
             return Ok(Some(Answer::Forward(Forward { node, is_cached: false, checks: Checked::Content })));
         }
     }
-    let (cache, failed) = (&registry.upstreams, ImageError::of_upstream(upstream));
-    let stored = match cache.import(registry, repository, upstream, digest).await {
+    let failed = ImageError::of_upstream(upstream);
+    let stored = match upstream::layer::import(upstreams, repository, upstream, digest).await {
         Ok(None) => Ok(()),
         Ok(Some(import)) => match import.size.filter(|size| open.streams && *size > HELD_BACK_SIZE) {
             Some(size) => return Ok(Some(Answer::Here(Layer::Arriving(import, size)))),
@@ -166,7 +176,7 @@ async fn fetch(
     };
     match stored {
         Err(error) if error.is_storage_failure() && open.purpose != Purpose::Address => {
-            let passed = cache.pass_on(registry, repository, upstream, digest).await.map_err(failed)?;
+            let passed = pass_on(upstreams, repository, upstream, digest).await.map_err(failed)?;
             Ok(Some(Answer::Here(Layer::PassedOn(passed))))
         }
         Err(error) if !error.is_missing() => Err(failed(error)),

@@ -1,5 +1,6 @@
 //! Uploads of layers.
 
+use auth::actor::Actor;
 use blobs::{Upload, UploadOwner};
 use bytes::Bytes;
 use cluster_core::command::Author;
@@ -8,52 +9,55 @@ use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::upload::UploadId;
-
-use crate::auth::actor::Actor;
-use crate::registry::{Registry, RegistryError, RegistryResult};
+use store::creation::{check_may_create_repository, check_storage_quota};
+use store::layer::{finish_upload, is_safe, repeat_finish_upload, room_in_layer};
+use store::pull::{find_blob, may_skip_upload};
+use store::recall::{current_recalls, refuse_recalled_digest};
+use store::upload_owner::upload_owner;
+use store::{RegistryError, RegistryResult, Store};
 
 /// Refuses an upload if it may not create the missing repository. Returns whether layers can be mounted instead. An edge
 /// gets here only while it is cut off, and can neither check nor mount.
 #[boxed]
-pub async fn check_start(registry: &Registry, repository: &RepositoryId) -> RegistryResult<bool> {
-    if registry.edge.is_some() {
+pub async fn check_start(store: &Store, repository: &RepositoryId) -> RegistryResult<bool> {
+    if store.edge().is_some() {
         return Ok(false);
     }
-    registry.check_may_create_repository(repository).await.map(|()| true)
+    check_may_create_repository(store, repository).await.map(|()| true)
 }
 
 /// Returns how many bytes may follow the first `offset` bytes of a layer. Fails if `announced` more would be too many.
 pub fn room(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     offset: u64,
     announced: Option<u64>,
 ) -> RegistryResult<u64> {
-    if let Some(outbox) = &registry.outbox {
+    if let Some(outbox) = store.outbox() {
         outbox.check_room(offset.saturating_add(announced.unwrap_or(0)))?;
     }
-    registry.room_in_layer(repository, offset, announced)
+    room_in_layer(store, repository, offset, announced)
 }
 
 /// Turns an upload into a blob of the repository. An edge has uploads only if it could not forward
 /// them, and keeps their blobs in its outbox.
 #[boxed]
 pub async fn commit(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     upload: &Upload,
     digest: Digest,
     rules: PushRules,
     by: &Author,
 ) -> RegistryResult<()> {
-    if let Some(recalled) = registry.refuse_recalled_digest(repository, &digest)? {
+    if let Some(recalled) = refuse_recalled_digest(store, repository, &digest)? {
         upload.cancel();
         return Err(RegistryError::Recalled(recalled));
     }
-    let Some(outbox) = &registry.outbox else {
-        return registry.finish_upload(repository, upload, digest, rules, by).await;
+    let Some(outbox) = store.outbox() else {
+        return finish_upload(store, repository, upload, digest, rules, by).await;
     };
-    registry.room_in_layer(repository, upload.offset(), None).inspect_err(|_| upload.cancel())?;
+    room_in_layer(store, repository, upload.offset(), None).inspect_err(|_| upload.cancel())?;
     Ok(outbox.add_blob(repository, upload.finish(digest).await?).await?)
 }
 
@@ -63,19 +67,19 @@ pub async fn commit(
 /// `may_read`: whether the caller may learn which blobs others have pushed.
 #[boxed]
 pub async fn commit_again(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     (id, owner): (UploadId, &UploadOwner),
     digest: Digest,
     (by, may_read): (&Author, bool),
 ) -> RegistryResult<bool> {
-    let find = || registry.find_before_push(registry.find_blob(repository, &digest));
-    match (registry.blobs.finished(id, owner), &registry.outbox) {
+    let find = || store.find_before_push(find_blob(store, repository, &digest));
+    match (store.blobs().finished(id, owner), store.outbox()) {
         (Some(staged), _) if staged.digest != digest => Ok(false),
-        (Some(staged), None) => registry.repeat_finish_upload(repository, &staged, PushRules::Oci, by).await,
+        (Some(staged), None) => repeat_finish_upload(store, repository, &staged, PushRules::Oci, by).await,
         (Some(_), Some(_)) if find().await?.is_some() => Ok(true),
         (Some(staged), Some(outbox)) => {
-            let is_staged = registry.blobs.has_copy(&digest, staged.generation).await?;
+            let is_staged = store.blobs().has_copy(&digest, staged.generation).await?;
             if is_staged {
                 outbox.add_blob(repository, staged).await?;
             }
@@ -86,10 +90,10 @@ pub async fn commit_again(
             let Some((copy, record)) = find().await? else { return Ok(false) };
             // The commit of a new blob has checked its copies, and an outbox promises only one.
             let is_durable =
-                record.generation == id || registry.outbox.is_some() || registry.is_safe(&record.copies)?;
+                record.generation == id || store.outbox().is_some() || is_safe(store, &record.copies)?;
             Ok((record.generation == id || may_read)
                 && is_durable
-                && registry.may_skip_upload(repository, &copy, &record).await?)
+                && may_skip_upload(store, repository, &copy, &record).await?)
         }
     }
 }
@@ -97,36 +101,36 @@ pub async fn commit_again(
 /// Starts an upload whose id can be written as a UUID, as ECR's API needs it.
 #[boxed]
 pub async fn start_ecr_upload(
-    registry: &Registry,
+    store: &Store,
     actor: &Actor,
     repository: &RepositoryId,
 ) -> RegistryResult<Upload> {
-    registry.check_storage_quota(repository)?;
-    Ok(registry.blobs.start_uuid_upload(registry.upload_owner(actor.caller(), repository)?).await?)
+    check_storage_quota(store, repository)?;
+    Ok(store.blobs().start_uuid_upload(upload_owner(store, actor.caller(), repository)?).await?)
 }
 
 /// Returns an open upload of the caller on this node.
 pub fn find_ecr_upload(
-    registry: &Registry,
+    store: &Store,
     actor: &Actor,
     repository: &RepositoryId,
     id: UploadId,
 ) -> RegistryResult<Upload> {
-    Ok(registry.blobs.upload(id, &registry.upload_owner(actor.caller(), repository)?)?)
+    Ok(store.blobs().upload(id, &upload_owner(store, actor.caller(), repository)?)?)
 }
 
 /// Appends a part that begins at `offset`. Returns the new size.
 #[boxed]
 pub async fn append(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     upload: &Upload,
     offset: u64,
     part: Bytes,
 ) -> RegistryResult<u64> {
     let length = part.len() as u64;
-    room(registry, repository, offset, Some(length))?;
-    let body = registry.copies.send_ahead(
+    room(store, repository, offset, Some(length))?;
+    let body = store.copies().send_ahead(
         upload.id(),
         offset,
         futures::stream::iter([Ok::<_, std::io::Error>(part)]),
@@ -138,38 +142,38 @@ pub async fn append(
 /// for that push.
 #[boxed]
 pub async fn is_safely_stored(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     digest: Digest,
 ) -> RegistryResult<bool> {
-    let Some((copy, record)) = registry.find_blob(repository, &digest).await? else { return Ok(false) };
-    Ok(registry.current_recalls()?.check_digest(&digest).is_none()
-        && registry.is_safe(&record.copies)?
-        && registry.may_skip_upload(repository, &copy, &record).await?)
+    let Some((copy, record)) = find_blob(store, repository, &digest).await? else { return Ok(false) };
+    Ok(current_recalls(store)?.check_digest(&digest).is_none()
+        && is_safe(store, &record.copies)?
+        && may_skip_upload(store, repository, &copy, &record).await?)
 }
 
 /// Whether an upload of ECR's API has already created this layer, so that the client repeats a request whose response
 /// was lost.
 #[boxed]
 pub async fn was_completed(
-    registry: &Registry,
+    store: &Store,
     actor: &Actor,
     repository: &RepositoryId,
     id: UploadId,
     digest: Digest,
 ) -> RegistryResult<bool> {
-    let finished = registry.blobs.finished(id, &registry.upload_owner(actor.caller(), repository)?);
+    let finished = store.blobs().finished(id, &upload_owner(store, actor.caller(), repository)?);
     let Some(copy) = finished.filter(|copy| copy.digest == digest) else { return Ok(false) };
-    registry.repeat_finish_upload(repository, &copy, PushRules::Ecr, &actor.author()).await
+    repeat_finish_upload(store, repository, &copy, PushRules::Ecr, &actor.author()).await
 }
 
 /// Whether an upload that this node does not know any more, as after a restart, has created this layer.
 #[boxed]
 pub async fn was_committed(
-    registry: &Registry,
+    store: &Store,
     repository: &RepositoryId,
     id: UploadId,
     digest: Digest,
 ) -> RegistryResult<bool> {
-    Ok(registry.find_blob(repository, &digest).await?.is_some_and(|(_, record)| record.generation == id))
+    Ok(find_blob(store, repository, &digest).await?.is_some_and(|(_, record)| record.generation == id))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use node_core::auth::cluster_key::read_key;
+use member::cluster_key::read_key;
 use proto::admin::certificate::CertificateProof;
 use proto::cluster_key::KeyKind;
 use serde::Deserialize;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Uri, header};
 use axum::response::Response;
-use node_core::adapters::request_forwarder::ForwardError;
+use node_core::forwarder::ForwardError;
 use proto::identity::NodeId;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! Metrics key: a bearer token that is computed from the cluster key, and allows to read metrics only.
 
 use axum::http::header;
-use node_core::auth::cluster_key::read_key;
+use member::cluster_key::read_key;
 
 use super::request::AdminRequest;
 

@@ -1,22 +1,22 @@
 //! Turns an operation of the crate `control` into a handler: authenticates the caller, reads the inputs from the request,
 //! and sends the result as JSON.
 
-use super::openapi::{Content, Shape};
-use axum::routing::{MethodFilter, MethodRouter, on};
-use schemars::JsonSchema;
 use std::sync::Arc;
 
+use auth::actor::Actor;
 use axum::Json;
 use axum::extract::{FromRequest as _, FromRequestParts as _, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodFilter, MethodRouter, on};
 use control::documents::Mode;
 use control::{Control, Error, Result};
 use futures::future::BoxFuture;
-use node_core::auth::actor::Actor;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::openapi::{Content, Shape};
 use super::problem::{AdminResult, Problem};
 use super::request::{AdminRequest, AdminState, Logins, document};
 

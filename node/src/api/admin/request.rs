@@ -4,6 +4,8 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use auth::actor::Actor;
+use auth::{AuthMethod, Identity};
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{FromRequestParts, Query};
@@ -17,10 +19,8 @@ use control::scans::external_scans::ExternalScans;
 use control::storage::bandwidth::BandwidthUsage;
 use control::storage::scrub::ScrubState;
 use control::{Control, Error, Result};
-use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::api::observe::record_user;
-use node_core::auth::actor::Actor;
-use node_core::auth::{AuthMethod, Identity};
+use node_core::forwarder::RequestForwarder;
 use node_core::http::server::RequestContext;
 use serde::de::DeserializeOwned;
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use auth::provider_keys::READ_KEYS_PATH;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
 use axum::http::{StatusCode, header};
@@ -14,7 +15,6 @@ use control::access::providers::{self, sign_in};
 use futures::{Stream, StreamExt as _};
 use node_core::api::body::{BodyError, with_min_speed};
 use node_core::api::observe::log_request;
-use node_core::auth::provider_keys::READ_KEYS_PATH;
 use proto::admin::certificate::PROOF_PATH;
 use proto::admin::providers::{SIGN_IN_OPTIONS_PATH, SignInOptions};
 use proto::identity::AccountId;

@@ -6,7 +6,7 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use control::Error;
 use control::storage::uploads::{self, Cancellation, NO_UPLOAD};
-use node_core::adapters::request_forwarder::ForwardError;
+use node_core::forwarder::ForwardError;
 use proto::admin::upload::Uploads;
 
 use super::forward::{forward, get_document};

@@ -8,7 +8,6 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Resource;
 use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
 use proto::name::RepositoryName;
 
 use super::reply;
@@ -24,7 +23,7 @@ pub(super) fn show(request: &PageRequest) -> Result<Response> {
             check: check_access(request)?.as_ref(),
             has_robots: request.may_open(Topic::Robots)?,
             address: &request.address,
-            now_ms: now_ms(),
+            now_ms: request.now_ms(),
         },
     );
     Ok(reply::html(StatusCode::OK, render(&page)))

@@ -6,10 +6,8 @@ use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
-use control::Result;
 use control::edges::list;
-use control::jobs;
-use node_core::telemetry::log::now_ms;
+use control::{Result, jobs};
 use proto::admin::edges::EdgeQuery;
 
 use super::reply;
@@ -23,7 +21,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         None
     };
     let frame = request.frame_with_status(Section::Cluster, Some(&status))?;
-    let mut page = ClusterPage::new(frame, &status, jobs.as_ref(), now_ms());
+    let mut page = ClusterPage::new(frame, &status, jobs.as_ref(), request.now_ms());
     if !request.control().is_edge() {
         let edges =
             list::list(request.control(), &request.actor, EdgeQuery::default(), request.fleet()).await?.edges;
@@ -31,7 +29,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
             &status,
             &edges,
             &list::traffic(request.control(), &request.actor, request.fleet()).await?,
-            now_ms(),
+            request.now_ms(),
         );
     }
     Ok(reply::html(StatusCode::OK, render(&page)))

@@ -6,7 +6,6 @@ use console::frame::Section;
 use console::pages::{EdgesPage, RolloutPage, RolloutsPage};
 use console::render;
 use control::{Result, edges};
-use node_core::telemetry::log::now_ms;
 use proto::admin::edges::EdgeQuery;
 use proto::admin::rollout::RolloutQuery;
 
@@ -17,7 +16,13 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     let [region, zone, problem] = ["region", "zone", "problem"].map(|name| request.query.text(name));
     let query = EdgeQuery { region, zone, problem };
     let list = edges::list::list(request.control(), &request.actor, query.clone(), request.fleet()).await?;
-    let page = EdgesPage::new(request.frame(Section::Cluster), &list.edges, &query, start(request), now_ms());
+    let page = EdgesPage::new(
+        request.frame(Section::Cluster),
+        &list.edges,
+        &query,
+        start(request),
+        request.now_ms(),
+    );
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 

@@ -5,9 +5,7 @@ use ::console::pages::{EventFilter, EventsPage, PAGE_SIZE};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-use control::{Error, Result};
-use control::{events, images};
-use node_core::telemetry::log::now_ms;
+use control::{Error, Result, events, images};
 use proto::admin::event::EventInfo;
 use proto::admin::images::ImageHistoryQuery;
 use proto::name::RepositoryName;
@@ -29,7 +27,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         events_of_repository(request, &name, before).await?
     };
     let filter = EventFilter { repository: name.to_owned(), before };
-    let page = EventsPage::new(request.frame(Section::Events), filter, &events, next, now_ms());
+    let page = EventsPage::new(request.frame(Section::Events), filter, &events, next, request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 

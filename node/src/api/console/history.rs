@@ -5,9 +5,7 @@ use ::console::pages::{HistoryPage, PAGE_SIZE};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-use control::images;
-use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
+use control::{Error, Result, images};
 use proto::admin::images::ImageHistoryQuery;
 use proto::ecr::OperationName as Ecr;
 use proto::name::RepositoryName;
@@ -28,6 +26,6 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
     let history = images::history::show(request.control(), &request.actor, query).await?;
     let may_put = request.may_change(Ecr::PutImage, &request.repository(name))?;
     let frame = request.frame(Section::Repositories);
-    let page = HistoryPage::new(frame, name.as_str(), &history, (tag, before), may_put, now_ms());
+    let page = HistoryPage::new(frame, name.as_str(), &history, (tag, before), may_put, request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

@@ -5,9 +5,7 @@ use ::console::pages::{ChangeKind, ChangePage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-use control::{Error, Result};
-use control::{images, scans};
-use node_core::telemetry::log::now_ms;
+use control::{Error, Result, images, scans};
 use proto::admin::image::ProtectionRequest;
 use proto::admin::images::{ImageDeletion, ImageDeletionQuery, UndoRequest};
 use proto::admin::lifecycle::Restored;
@@ -45,7 +43,7 @@ pub(super) async fn confirm(request: &PageRequest, image: &ImageName, kind: Chan
             let may_read = request.actor.may(Ecr::BatchGetImage, &request.repository(&image.repository))?;
             let details = if may_read { Some(details(request, &name).await?) } else { None };
             let last_pulled_ms = details.and_then(|details| details.image.last_pulled_ms);
-            ChangePage::confirm_deletion(frame, &name, &planned, last_pulled_ms, now_ms())
+            ChangePage::confirm_deletion(frame, &name, &planned, last_pulled_ms, request.now_ms())
         }
         ChangeKind::PutBack => {
             let to: Digest = request.query.get("to").parse().map_err(|_| {
@@ -102,7 +100,7 @@ pub(super) async fn change(
                 return Err(Error::Invalid(text));
             }
             let deletion = delete(request, &name, current, false).await?;
-            ChangePage::deleted(frame, &name, &deletion, now_ms())
+            ChangePage::deleted(frame, &name, &deletion, request.now_ms())
         }
         ChangeKind::PutBack => {
             let (to, current) = (form.get("to").to_owned(), form.get("current").to_owned());

@@ -11,9 +11,7 @@ use ::console::render;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use control::scans::{self, sbom};
-use control::{Error, Result};
-use control::{gates, images};
-use node_core::telemetry::log::now_ms;
+use control::{Error, Result, gates, images};
 use proto::admin::images::{ImageDetails, ImageQuery, PlatformImage};
 use proto::admin::scan::{SbomFormat, SbomRequest, ScanRequest, ScanResult};
 use proto::ecr::OperationName as Ecr;
@@ -49,7 +47,7 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> Result<Res
         scan: scan.as_ref(),
         rights,
         address: &request.address,
-        now_ms: now_ms(),
+        now_ms: request.now_ms(),
     };
     let page = ImagePage::new(request.frame(Section::Repositories), &facts);
     Ok(reply::html(StatusCode::OK, render(&page)))
@@ -74,7 +72,8 @@ pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> Result
     }
     let rights = rights(request, image)?;
     let frame = request.frame(Section::Repositories);
-    let page = FindingsPage::new(frame, &image.to_string(), result.as_ref(), filter, rights, now_ms());
+    let page =
+        FindingsPage::new(frame, &image.to_string(), result.as_ref(), filter, rights, request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 

@@ -1,21 +1,18 @@
 //! `/jobs` and `/jobs/NAME`.
 
 use ::console::frame::Section;
-use ::console::link;
 use ::console::pages::{JobPage, JobSearchPage, JobsPage, Operation, PAGE_SIZE};
-use ::console::render;
+use ::console::{link, render};
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
 use cluster_core::record::Job;
 use control::jobs::{self, PageQuery};
 use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
 use proto::admin::job::{JobAction, JobRequest};
 
-use super::operation;
-use super::reply;
 use super::request::PageRequest;
+use super::{operation, reply};
 
 /// Shows the most important jobs, or those that the parameter `q` finds.
 pub(super) async fn list(request: &PageRequest) -> Result<Response> {
@@ -23,7 +20,7 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     let (prefix, after) = (request.query.get("q"), request.query.get("after"));
     if prefix.is_empty() {
         let summary = jobs::summary(request.control(), &request.actor).await?;
-        return Ok(reply::html(StatusCode::OK, render(&JobsPage::new(frame, &summary, now_ms()))));
+        return Ok(reply::html(StatusCode::OK, render(&JobsPage::new(frame, &summary, request.now_ms()))));
     }
     let query = PageQuery {
         prefix: Some(prefix.to_owned()),
@@ -31,7 +28,7 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
         limit: Some(PAGE_SIZE),
     };
     let list = jobs::list(request.control(), &request.actor, query).await?;
-    let page = JobSearchPage::new(frame, &list, (prefix, after), now_ms());
+    let page = JobSearchPage::new(frame, &list, (prefix, after), request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
@@ -39,7 +36,7 @@ pub(super) async fn show(request: &PageRequest, job: &Job) -> Result<Response> {
     let (name, frame) = (job.to_string(), request.frame(Section::Cluster));
     let document = jobs::show(request.control(), &request.actor, name).await?;
     let may_change = request.may_change(Action::ManageCluster, request.cluster())?;
-    let page = JobPage::new(frame, &document, may_change, operation::done(request), now_ms());
+    let page = JobPage::new(frame, &document, may_change, operation::done(request), request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 

@@ -6,20 +6,17 @@ use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
-use control::nodes;
-use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
+use control::{Error, Result, nodes};
 use proto::identity::NodeId;
 
-use super::operation;
-use super::reply;
 use super::request::PageRequest;
+use super::{operation, reply};
 
 pub(super) async fn show(request: &PageRequest, node: NodeId) -> Result<Response> {
     let (id, frame) = (node.to_string(), request.frame(Section::Cluster));
     let document = nodes::show(request.control(), &request.actor, id, request.fleet()).await?;
     let may_change = request.may_change(Action::ManageCluster, request.cluster())?;
-    let page = NodePage::new(frame, &document, may_change, operation::done(request), now_ms());
+    let page = NodePage::new(frame, &document, may_change, operation::done(request), request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 

@@ -6,10 +6,8 @@ use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
-use control::Result;
 use control::nodes::status::obstacles;
-use control::{events, repositories, scans};
-use node_core::telemetry::log::now_ms;
+use control::{Result, events, repositories, scans};
 use proto::admin::finding_totals::FindingTotals;
 use proto::admin::repositories::{RepositoryList, RepositoryListQuery};
 
@@ -53,7 +51,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         status: status.as_deref(),
         events: events.as_deref(),
         address: &request.address,
-        now_ms: now_ms(),
+        now_ms: request.now_ms(),
     };
     let frame = request.frame_with_status(Section::Overview, facts.status)?;
     let page = OverviewPage::new(request.with_example(frame)?, &facts);

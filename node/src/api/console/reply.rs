@@ -1,20 +1,21 @@
 //! Responses for browsers: pages, errors, redirects and files, with the headers that keep other sites out.
 
-use crate::api::status_code::status_code;
-use ::console::commands::quote;
-use control::Error;
-use node_core::auth::DenialCause;
-use node_core::auth::actor::MissingPermission;
 use std::fmt;
 
+use ::console::commands::quote;
 use ::console::frame::Frame;
 use ::console::link::link;
 use ::console::pages::MessagePage;
 use ::console::{assets, render};
+use auth::DenialCause;
+use auth::actor::MissingPermission;
 use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use cluster_core::access::Caller;
+use control::Error;
 use node_core::api::observe::Refusal;
+
+use crate::api::status_code::status_code;
 
 /// Headers of all responses. Pages load only the console's own files, and no other site can show them in a frame.
 const SECURITY_HEADERS: [(HeaderName, &str); 3] = [

@@ -10,9 +10,7 @@ use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
-use control::{Error, Result};
-use control::{images, repositories};
-use node_core::telemetry::log::now_ms;
+use control::{Error, Result, images, repositories};
 use proto::admin::images::{ImageListQuery, ImageOrder};
 use proto::admin::repositories::RepositoryListQuery;
 use proto::ecr::OperationName as Ecr;
@@ -47,7 +45,7 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
         can_see_usage: request.actor.may_on_cluster(Action::ReadMetrics)?,
     };
     let frame = request.with_example(request.frame(Section::Repositories))?;
-    let page = RepositoriesPage::new(frame, &list, filter, rights, &request.address, now_ms());
+    let page = RepositoriesPage::new(frame, &list, filter, rights, &request.address, request.now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
@@ -85,7 +83,14 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
         may_configure: request.may_change(Ecr::PutLifecyclePolicy, &request.repository(name))?
             && request.may_open(Topic::Retention)?,
     };
-    let page =
-        RepositoryPage::new(frame, &repository, &images, &filter, permissions, &request.address, now_ms());
+    let page = RepositoryPage::new(
+        frame,
+        &repository,
+        &images,
+        &filter,
+        permissions,
+        &request.address,
+        request.now_ms(),
+    );
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

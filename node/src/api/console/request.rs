@@ -1,20 +1,5 @@
 //! A request of a browser: which registry it means, who sends it, and what that user may do.
 
-use super::reply;
-use axum::response::Response;
-use cluster_core::key::RepositoryId;
-use control::access::sessions;
-use control::audit_trail::Trail;
-use control::edges::reports::Fleet;
-use control::nodes::status::{self, Monitors};
-use control::recent::RecentResult;
-use control::teams;
-use control::{Control, Freshness};
-use control::{Error, Result};
-use node_core::auth::actor::{Actor, PolicyAction};
-use proto::admin::finding_totals::FindingTotals;
-use proto::ecr::OperationName as Ecr;
-use proto::name::RepositoryName;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -22,25 +7,36 @@ use ::console::commands::RegistryAddress;
 use ::console::frame::{Frame, Section};
 use ::console::pages::settings::Topic;
 use ::console::text::DisplayTime;
+use auth::actor::{Actor, PolicyAction};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use axum::response::Response;
 use cluster_core::access::{Action, Resource};
+use cluster_core::key::RepositoryId;
+use control::access::sessions;
+use control::audit_trail::Trail;
+use control::edges::reports::Fleet;
+use control::nodes::status::{self, Monitors};
+use control::recent::RecentResult;
 use control::repositories::usage::{self, UsageQuery};
-use node_core::adapters::request_forwarder::RequestForwarder;
+use control::{Control, Error, Freshness, Result, teams};
 use node_core::api::observe::record_user;
+use node_core::forwarder::RequestForwarder;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{Hosts, RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
-use node_core::telemetry::log::now_ms;
 use proto::admin::Status;
+use proto::admin::finding_totals::FindingTotals;
 use proto::admin::usage::Usage;
+use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
+use proto::name::RepositoryName;
 
 use super::form::{Parameters, is_same_origin};
 use super::report_cache::ReportCache;
 use super::session::{Cookie, Session};
-use super::topic_access;
+use super::{reply, topic_access};
 
 /// State that all pages share.
 pub(crate) struct ConsoleState {
@@ -110,6 +106,10 @@ impl Visitor {
         Some(Self { state, connection, query, registry, address, cookie, host, target })
     }
 
+    pub(super) fn now_ms(&self) -> u64 {
+        self.control().now_ms()
+    }
+
     pub(super) fn control(&self) -> &Control {
         &self.state.control
     }
@@ -137,7 +137,7 @@ impl Visitor {
 
     /// Says how old the data of this node is.
     fn age_notice(&self) -> Result<String> {
-        let age = DisplayTime::new(self.control().last_change_ms()?, now_ms()).age;
+        let age = DisplayTime::new(self.control().last_change_ms()?, self.now_ms()).age;
         Ok(format!("This node has no contact to a majority of the voters. It shows what it knew {age}."))
     }
 

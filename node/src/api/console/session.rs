@@ -1,7 +1,7 @@
 //! The cookie with a user's session token. Only routes of the console read it.
 
+use auth::console_session::ConsoleSession;
 use axum::http::{HeaderMap, header};
-use node_core::auth::console_session::ConsoleSession;
 
 use super::form::form_token;
 

@@ -1,21 +1,21 @@
 //! `/sign-in` and `/sign-out`.
 
-use control::{Error, Result};
 use std::sync::Arc;
 
 use ::console::frame::Frame;
 use ::console::link::link;
 use ::console::pages::SignInPage;
 use ::console::render;
+use auth::console_session::SESSION_SECONDS;
+use auth::{AuthError, Secret};
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use control::access::providers::sign_in;
 use control::access::sessions;
+use control::{Error, Result};
 use node_core::api::body::read_all;
 use node_core::api::observe::record_user;
-use node_core::auth::console_session::SESSION_SECONDS;
-use node_core::auth::{AuthError, Secret};
 
 use super::form::{Parameters, safe_destination};
 use super::reply;

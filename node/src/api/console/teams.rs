@@ -8,7 +8,6 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use control::Result;
 use control::teams::{self, TeamQuery, TeamsQuery};
-use node_core::telemetry::log::now_ms;
 use proto::admin::teams::Team;
 use proto::grant::GrantPattern;
 
@@ -46,6 +45,6 @@ pub(super) async fn show(request: &PageRequest, team: &GrantPattern) -> Result<R
     let topics: Vec<_> = request.open_topics().collect();
     Ok(reply::html(
         StatusCode::OK,
-        render(&TeamPage::new(frame, &details, &topics, &request.address, now_ms())),
+        render(&TeamPage::new(frame, &details, &topics, &request.address, request.now_ms())),
     ))
 }

@@ -1,11 +1,11 @@
 //! Decides which topics of the settings a user sees.
 
 use ::console::pages::settings::Topic;
+use auth::actor::Actor;
 use cluster_core::access::{Action, Caller, Resource};
 use cluster_core::record::Owner;
 use control::access::delegation::Delegation;
 use control::{Control, Error, Result};
-use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::policy::action::ActionName;

@@ -1,15 +1,14 @@
 //! GetAuthorizationToken.
 
+use auth::AWS_USER;
+use auth::actor::PolicyAction;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use node_core::auth::actor::PolicyAction;
-use proto::ecr::OperationName;
-use proto::ecr::{Output, Service};
+use proto::ecr::{OperationName, Output, Service};
 use proto::identity::AccountId;
 
 use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
-use node_core::auth::AWS_USER;
 
 /// Returns the `proxyEndpoint` of a registry. `amazon-ecr-credential-helper` works only with Amazon's names and
 /// `https://`. The node may not know that clients reach these names by HTTPS, because API requests can arrive by

@@ -1,15 +1,15 @@
 //! Converts the errors of other modules into error responses.
 
+use auth::DenialCause;
 use cluster_core::command::RepositoryRefusal;
 use cluster_core::record::RegistryDocument;
 use control::{DocumentRefusal, Error};
-use node_core::auth::DenialCause;
-use node_core::telemetry::log::error_chain;
 use proto::ecr::{Exception, Failure, ImageIdDisplay, Input, Model, Operation};
 use proto::identity::{AccountId, RegistryId};
 use proto::name::RepositoryName;
 use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota};
 use proto::sigv4::SigV4Error;
+use runtime::telemetry::log::error_chain;
 
 pub(super) type EcrResult<T> = Result<T, Failure>;
 

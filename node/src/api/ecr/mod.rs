@@ -46,20 +46,20 @@ use control::Control;
 use control::access::signature::{SignatureError, SignatureVerifier, Signer};
 use control::lifecycle::preview::PreviewCache;
 use failure::{EcrResult, server_failure, sigv4_failure};
+use member::secrets::SecretsError;
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Failure, Input, Model, Operation, OperationName, Output, Service};
 use proto::identity::{AccountId, RegistryId};
 use proto::sigv4::{self, SigV4Error};
 use request::EcrRequest;
+use store::RegistryError;
 use tracing::Span;
 use upload::ShortParts;
 
-use node_core::adapters::secrets::SecretsError;
 use node_core::api::body::{BodyError, read_all};
 use node_core::api::observe::{Refusal, observe, record_user};
 use node_core::api::oci::OciState;
 use node_core::http::server::RequestContext;
-use node_core::registry::RegistryError;
 
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
@@ -103,7 +103,8 @@ async fn handle_request(State(ecr): State<Arc<EcrState>>, request: Request) -> R
     // Boxed, because otherwise each future that awaits it would contain it again.
     let work = Box::pin(async {
         // A removed edge answers by itself, and so refuses.
-        let forwards = ecr.api.registry.edge.is_some() && !ecr.api.authenticator.authority.is_removed();
+        let forwards =
+            ecr.api.images.store().edge().is_some() && !ecr.api.authenticator.authority.is_removed();
         let mut response = match operation {
             None if is_sts && !forwards => sts::handle_request(&ecr, &parts, body).await,
             None if is_sts => forward_to_leader(&ecr, &parts, body).await,
@@ -124,7 +125,7 @@ async fn handle_request(State(ecr): State<Arc<EcrState>>, request: Request) -> R
 
 /// Forwards a request to the leader. An edge has no secrets with which it could check signatures.
 async fn forward_to_leader(ecr: &EcrState, parts: &Parts, body: Body) -> Response {
-    let (forwarder, leader) = (&ecr.api.forwarder, ecr.api.registry.metadata.gateway());
+    let (forwarder, leader) = (&ecr.api.forwarder, ecr.api.images.store().metadata().gateway());
     let connection = parts.extensions.get::<RequestContext>();
     let (Some(forwarder), Some(leader), Some(connection)) = (forwarder, leader, connection) else {
         return render(Err(Failure::server()));
@@ -164,7 +165,7 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
     // by the node that received it.
     let payer = RegistryId { account: own_account.clone(), region: scope.region.clone() };
     if ecr.api.forwarder.is_some() {
-        ecr.api.registry.count_request(&payer, &caller).map_err(|error| match error {
+        ecr.api.images.store().count_request(&payer, &caller).map_err(|error| match error {
             RegistryError::TooManyRequests(_) => {
                 Failure::new(Exception::Throttling, format!("Rate exceeded: {error}"))
             }

@@ -1,15 +1,15 @@
 //! Handles the operation `PutImage`, which pushes a manifest.
 
+use node_core::images;
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Failure, Output};
 use proto::manifest::{Manifest, ManifestError};
 use proto::name::{RepositoryName, Tag};
+use store::{ManifestPut, ManifestRefusal, PutSource};
 
 use super::failure::{EcrResult, server_failure};
 use super::image;
 use super::request::EcrRequest;
-use node_core::images;
-use node_core::registry::{ManifestPut, ManifestRefusal, PutSource};
 
 /// Stores a manifest. All layers, and all images of an index, must exist.
 pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
@@ -53,10 +53,10 @@ pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
         condition: None,
         by: call.actor.author(),
     };
-    let (registry, repository) = (&call.state.api.registry, call.repository_id(&name));
-    let completed = images::complete_for_push(registry, &call.actor, &repository, &put).await;
+    let (upstreams, repository) = (call.state.api.images.upstreams(), call.repository_id(&name));
+    let completed = images::complete_for_push(upstreams, &call.actor, &repository, &put).await;
     let _leases = completed.map_err(|error| call.failure(error.into()))?;
-    let stored = images::put(registry, &repository, put, PutSource::Ecr).await.map_err(server_failure)?;
+    let stored = images::put(upstreams, &repository, put, PutSource::Ecr).await.map_err(server_failure)?;
     stored.map_err(|refused| failure(call, &name, &digest, tag.as_ref(), refused))?;
     let tag = tag.as_ref().map(Tag::as_str);
     Ok(Output::new().with("image", image::image_output(call, &name, &digest, tag, content, &media_type)?))

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
+use auth::actor::Actor;
 use axum::http::request::Parts;
 use cluster_core::access::Context;
 use cluster_core::key::RepositoryId;
 use control::documents::{DocumentPage, Members, Selection};
 use control::{Control, repositories};
-use node_core::auth::actor::Actor;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{RequestOrigin, request_host};
 use node_core::http::server::RequestContext;

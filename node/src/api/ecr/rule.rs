@@ -2,10 +2,10 @@
 
 use control::caches::rules::{self, CacheRule};
 use control::documents::Stored;
-use node_core::registry::upstream::CacheRuleError;
 use proto::ecr::{Exception, Failure, Output};
 use proto::settings::{DocumentId, Quota};
 use proto::upstream::{ALLOW_MEMBER, DENY_MEMBER, TAG_TTL_MEMBER};
+use upstream::CacheRuleError;
 
 use super::failure::{EcrResult, cache_rule_not_found, limit_exceeded, server_failure};
 use super::request::EcrRequest;

@@ -1,11 +1,11 @@
 //! Scans: StartImageScan, DescribeImageScanFindings, BatchGetRepositoryScanningConfiguration.
 
-use super::{enhanced, image_id, repository};
-use control::scans::on_push::{self, RepositoryScanning};
-use control::scans::single_image::{self, ImageScan, ScanRefusal};
 use std::collections::BTreeMap;
 
 use cluster_core::record::ScanRecord;
+use control::scans::on_push::{self, RepositoryScanning};
+use control::scans::single_image::{self, ImageScan, ScanRefusal};
+use gates::scan::{count_by_severity, counts_by_severity, status};
 use proto::ecr::{Exception, Failure, Output};
 use proto::finding::{Finding, Report};
 use proto::name::RepositoryName;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::failure::{EcrResult, display};
 use super::request::EcrRequest;
-use node_core::registry::scan::{count_by_severity, counts_by_severity, status};
+use super::{enhanced, image_id, repository};
 
 const DEFAULT_PAGE_SIZE: i64 = 100;
 

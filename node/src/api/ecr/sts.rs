@@ -6,6 +6,7 @@
 
 mod query;
 
+use auth::actor::Actor;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -14,7 +15,6 @@ use bytes::Bytes;
 use control::access::signature::SignatureError;
 use control::access::sts::{self, AssumeRole, Credentials, RoleSession};
 use control::{Control, Error};
-use node_core::auth::actor::Actor;
 use proto::arn::{PrincipalArn, SessionName};
 use proto::digest::{Algorithm, Digest};
 use proto::sigv4::{self, SigV4Error};

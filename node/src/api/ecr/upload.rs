@@ -11,19 +11,19 @@ use blobs::{BlobError, Upload};
 use bytes::Bytes;
 use cluster_core::command::image::PushRules;
 use lru::LruCache;
+use node_core::api::upload_target::start_elsewhere;
+use node_core::forwarder::ForwardError;
 use node_core::layers;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::ecr::{Exception, Failure, Output};
 use proto::name::RepositoryName;
 use proto::upload::UploadId;
+use runtime::telemetry::metrics::OperationLabels;
+use store::RegistryError;
 
 use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
-use node_core::adapters::request_forwarder::ForwardError;
-use node_core::api::upload_target::start_elsewhere;
-use node_core::registry::RegistryError;
-use node_core::telemetry::metrics::OperationLabels;
 
 /// Recommended size of a part in bytes, as in Amazon ECR.
 const RECOMMENDED_PART_SIZE: u64 = 10 << 20;
@@ -70,7 +70,8 @@ pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let name = call.push_target(&[])?;
     call.check_exists(&name).await?;
     let started =
-        layers::start_ecr_upload(&call.state.api.registry, &call.actor, &call.repository_id(&name)).await;
+        layers::start_ecr_upload(call.state.api.images.store(), &call.actor, &call.repository_id(&name))
+            .await;
     let upload = started.map_err(|error| match error {
         RegistryError::OverQuota(_) => Failure::new(Exception::InvalidParameter, error.to_string()),
         error => upload_failure(call, &name, error),
@@ -82,9 +83,15 @@ pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
 /// Begins the upload at another node if this node's disk is nearly full. `None`: it begins here.
 pub(super) async fn initiate_elsewhere(call: &EcrRequest<'_>, body: &Bytes) -> EcrResult<Option<Response>> {
     let (name, forwarder) = (call.push_target(&[])?, call.state.api.forwarder.as_ref());
-    let started =
-        start_elsewhere(&call.state.api.registry, forwarder, call.parts, call.connection, body.clone(), 0)
-            .await;
+    let started = start_elsewhere(
+        call.state.api.images.store(),
+        forwarder,
+        call.parts,
+        call.connection,
+        body.clone(),
+        0,
+    )
+    .await;
     let started = started.map_err(|error| blob_failure(call, &name, error))?;
     Ok(started.map(|(_, response)| response))
 }
@@ -103,7 +110,7 @@ fn upload_failure(call: &EcrRequest<'_>, name: &RepositoryName, error: RegistryE
 /// Returns the session, if it is on this node.
 fn session(call: &EcrRequest<'_>, name: &RepositoryName) -> EcrResult<Upload> {
     let id = UploadId::from_uuid(call.input.text("uploadId")).ok_or_else(|| no_upload(call, name))?;
-    layers::find_ecr_upload(&call.state.api.registry, &call.actor, &call.repository_id(name), id)
+    layers::find_ecr_upload(call.state.api.images.store(), &call.actor, &call.repository_id(name), id)
         .map_err(|error| upload_failure(call, name, error))
 }
 
@@ -159,9 +166,14 @@ pub(super) async fn upload_part(call: &mut EcrRequest<'_>) -> EcrResult<Output> 
     if length == 0 || first.checked_add(length - 1) != Some(last) {
         return Err(invalid(&upload));
     }
-    let appended =
-        layers::append(&call.state.api.registry, &call.repository_id(&name), &upload, first, bytes.into())
-            .await;
+    let appended = layers::append(
+        call.state.api.images.store(),
+        &call.repository_id(&name),
+        &upload,
+        first,
+        bytes.into(),
+    )
+    .await;
     let end = appended.map_err(|error| match error {
         RegistryError::LayerTooLarge(_) => Failure::new(Exception::LimitExceeded, error.to_string()),
         RegistryError::Blob(BlobError::OffsetMismatch { .. }) => invalid(&upload),
@@ -183,7 +195,7 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let digests: Vec<Digest> = call.parse_texts("layerDigests")?;
     let digest = *digests.first().ok_or_else(|| Failure::invalid_parameter("layerDigests", "is empty"))?;
     let uuid = call.input.text("uploadId");
-    let (registry, repository) = (&call.state.api.registry, call.repository_id(&name));
+    let (store, repository) = (call.state.api.images.store(), call.repository_id(&name));
     let output = call
         .repository_output(&name)
         .with("repositoryType", call.repository_type())
@@ -192,7 +204,7 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let id = UploadId::from_uuid(uuid);
     let was_completed = async || match id {
         Some(id) => {
-            layers::was_completed(registry, &call.actor, &repository, id, digest).await.map_err(|error| {
+            layers::was_completed(store, &call.actor, &repository, id, digest).await.map_err(|error| {
                 match error {
                     RegistryError::TooFewCopies { .. } => upload_failure(call, &name, error),
                     error => server_failure(error),
@@ -207,7 +219,7 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     call.check_exists(&name).await?;
     let upload = session(call, &name);
     if let (Err(_), Some(id)) = (&upload, id)
-        && layers::was_committed(registry, &repository, id, digest).await.map_err(server_failure)?
+        && layers::was_committed(store, &repository, id, digest).await.map_err(server_failure)?
     {
         return Ok(output);
     }
@@ -221,7 +233,7 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         return Err(Failure::new(Exception::LayerPartTooSmall, text));
     }
     // If the existing layer has lost too many copies, the new bytes replace them.
-    if layers::is_safely_stored(registry, &repository, digest).await.map_err(server_failure)? {
+    if layers::is_safely_stored(store, &repository, digest).await.map_err(server_failure)? {
         // The repository has the layer, so the session is not needed any more.
         upload.cancel();
         let text = format!(
@@ -232,7 +244,7 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         return Err(Failure::new(Exception::LayerAlreadyExists, text));
     }
     let finished =
-        layers::commit(registry, &repository, &upload, digest, PushRules::Ecr, &call.actor.author()).await;
+        layers::commit(store, &repository, &upload, digest, PushRules::Ecr, &call.actor.author()).await;
     // An earlier request may have finished the upload meanwhile.
     let is_unknown = matches!(finished, Err(RegistryError::Blob(BlobError::UploadUnknown)));
     if is_unknown && was_completed().await? {
@@ -255,8 +267,9 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proto::identity::NodeId;
+
+    use super::*;
 
     #[test]
     fn only_a_last_part_may_be_short() {

@@ -1,4 +1,4 @@
-//! What a node has heard from upstream.
+//! Upstream's answers, as one node remembers them.
 
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ impl Download {
     }
 }
 
-/// What one read knows besides the state.
+/// The answers that one read has received or remembered.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
     /// About the requested reference.

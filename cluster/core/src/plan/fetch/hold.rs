@@ -20,7 +20,7 @@ const MAX_INDEXES: usize = 16;
 /// Precision of [`TagWatch::used_ms`].
 const USE_INTERVAL_MS: u64 = 24 * 3600 * 1000;
 
-/// A tag upstream and here.
+/// The images of a tag, upstream and in the cache.
 #[derive(Clone, Copy)]
 pub(super) struct Sight {
     /// `None`: upstream has deleted the tag.

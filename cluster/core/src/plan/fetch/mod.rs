@@ -93,7 +93,7 @@ fn plan_digest<V: View>(
     Ok(Step::Store(Box::new(manifest_to_store(view, request.repository, request.upstream, download)?)))
 }
 
-/// What the repository has under a tag that follows upstream.
+/// The local state of a tag that follows upstream.
 struct Here<'a> {
     tag: &'a Tag,
     stored: Option<TagRecord>,

@@ -1,12 +1,12 @@
 //! Creates users and robot tokens with the logins that they have in another registry.
 
+use auth::actor::Actor;
+use auth::robot::{adopted, credentials};
 use cluster_core::access::Resource;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateRobotToken, CreateUser};
 use cluster_core::record::{Entity, EntityKind, Redacted};
 use cluster_core::state::principal::policy;
-use node_core::auth::actor::Actor;
-use node_core::auth::robot::{adopted, credentials};
 use proto::admin::iam::{GrantRequest, GrantTarget, RobotGrant};
 use proto::grant::{Grant, GrantPattern};
 use proto::identity::AccountId;

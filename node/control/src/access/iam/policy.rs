@@ -6,9 +6,9 @@ use cluster_core::state::principal::policy;
 use proto::admin::iam::{IamEntityRef, PolicyText};
 use proto::credential::PolicyName;
 use proto::policy::{Extensions, Policy, PolicyKind};
+use runtime::telemetry::log::error_chain;
 
 use super::{Error, IamRequest, IamResponse, Result, action_name, kind_of, respond};
-use node_core::telemetry::log::error_chain;
 
 fn check_kind(iam: &IamRequest<'_>, text: &str, kind: PolicyKind) -> Result<()> {
     let policy = Policy::parse(text.as_bytes(), kind, Extensions::Allowed)

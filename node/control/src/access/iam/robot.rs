@@ -1,5 +1,6 @@
 //! Robot tokens, which are Docker credentials for machines.
 
+use auth::robot;
 use cluster::StateReader;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::CreateRobotToken;
@@ -14,7 +15,6 @@ use proto::policy::action::ActionName;
 use super::robot_owner::{self, RobotOwner, is_delegated, is_own};
 use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, named, respond};
 use crate::random::random;
-use node_core::auth::robot;
 
 const LIST_ACTION: &str = "shoal:ListRobotTokens";
 /// Maximum lifetime of an expiring token in seconds: ten years.

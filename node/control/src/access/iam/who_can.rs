@@ -1,12 +1,12 @@
 //! Lists the users, roles, teams' robots and accounts that have a right on a repository. Uses the same decision as
 //! their requests would get.
 
+use auth::{AuthMethod, Identity, robot};
 use cluster::StateReader;
 use cluster_core::access::{Action, Caller, Permission, Resource};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::principal::{account, robot_token, role, user};
-use node_core::auth::{AuthMethod, Identity, robot};
 use proto::admin::iam::{AllowedPrincipal, AllowedPrincipals, WhoCanRequest};
 use proto::arn::SessionName;
 use proto::grant::Right;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use auth::provider::Provider;
 use cluster_core::access::Resource;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateRole, Deletion};
 use cluster_core::record::Entity;
 use cluster_core::state::principal::role;
-use node_core::auth::provider::Provider;
 use proto::admin::iam::{IamEntityKind, IamEntityRef, WorkloadGrant, WorkloadRole};
 use proto::admin::providers::ProviderSettings;
 use proto::grant::Grant;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use tokio::time::Instant;
 
 use super::{keys, of_all_accounts};

@@ -1,13 +1,13 @@
 //! Links of groups: people with a value in a claim are members from their next sign-in on.
 
+use auth::actor::Actor;
+use auth::provider::StoredProvider;
 use cluster_core::access::Resource;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{Membership, SetMembership};
 use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::group;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::auth::provider::StoredProvider;
 use proto::admin::providers::{GroupLinkRequest, ProviderInfo};
 use proto::arn::EntityName;
 use proto::oidc::{GroupLink, ProviderName};

@@ -9,21 +9,21 @@ pub mod sign_in;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::actor::Actor;
+use auth::provider::{Provider, ProviderClient, StoredProvider};
+use auth::provider_keys::{KeyReadError, ProviderKeys};
 use cluster::StateReader;
 use cluster_core::access::Resource;
 use cluster_core::majority_time::MAX_DIFFERENCE_MS;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
-use node_core::auth::provider::{Provider, ProviderClient, StoredProvider};
-use node_core::auth::provider_keys::{KeyReadError, ProviderKeys};
-use node_core::telemetry::log::now_ms;
 use proto::admin::providers::{ProviderInfo, ProviderRef, ProviderSettings, Providers};
 use proto::identity::{AccountId, RegistryId};
 use proto::oidc::ProviderName;
 use proto::policy::action::ActionName;
 use proto::settings::DocumentId;
+use runtime::wall_clock::now_ms;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -246,7 +246,7 @@ pub async fn logout(
 ) -> Result<ProviderInfo> {
     let account = authorize(actor, query, UPDATE_ACTION, Some(&name))?;
     // The cluster's time can be a second late. The provider's clock is more like this node's.
-    let cluster_ms = control.registry.clock.now_ms();
+    let cluster_ms = control.store.clock().now_ms();
     let logout_ms = now_ms().clamp(cluster_ms, cluster_ms + MAX_DIFFERENCE_MS);
     let info = change(control, actor, &account, &name, |current| {
         Ok(StoredProvider { generation: new_generation()?, logout_s: Some(logout_ms / 1000), ..current })

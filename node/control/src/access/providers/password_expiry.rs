@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::state::principal::password_expiry::{has_begun, has_linked_users};
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 use crate::Control;
 

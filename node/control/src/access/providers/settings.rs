@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use node_core::auth::provider::{ProviderClient, StoredProvider};
-use node_core::auth::provider_keys::KeyReadError;
+use auth::provider::{ProviderClient, StoredProvider};
+use auth::provider_keys::KeyReadError;
 use node_core::http::public_url::PublicUrl;
 use proto::admin::providers::ProviderSettings;
 use proto::identity::{AccountId, RegistryId};
@@ -164,7 +164,7 @@ async fn client(
         }
         (Some(secret), _) => {
             let owner = secret_owner(&registry.account, name);
-            Some(control.registry.outbound.secrets.seal_as_text(&owner, secret.as_bytes()).await?)
+            Some(control.store.outbound().secrets.seal_as_text(&owner, secret.as_bytes()).await?)
         }
         // Otherwise whoever may change a provider could have the secret sent to a server of their own.
         (None, Some(_)) if is_new_issuer => {

@@ -4,12 +4,12 @@
 
 mod user;
 
+use auth::client_info::ClientInfo;
+use auth::provider::{Provider, ProviderClient};
+use auth::provider_keys::{KeyReadError, SignatureError};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use macros::boxed;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::provider::{Provider, ProviderClient};
-use node_core::auth::provider_keys::{KeyReadError, SignatureError};
 use outgoing::{CodeExchange, IssuerError, Url};
 use proto::admin::providers::{SignInOption, SignInOptions};
 use proto::identity::AccountId;
@@ -210,7 +210,7 @@ async fn redirect(
     ]);
     let content = serde_json::to_vec(&flow).map_err(Error::invalid)?;
     let flow =
-        control.registry.outbound.secrets.seal_as_text(ENCRYPTED_FOR, &content).await.map_err(Error::from)?;
+        control.store.outbound().secrets.seal_as_text(ENCRYPTED_FOR, &content).await.map_err(Error::from)?;
     Ok(ProviderRedirect { redirect: url.into(), flow })
 }
 
@@ -265,7 +265,7 @@ async fn read_flow(
     text: &str,
     callback: &Callback<'_>,
 ) -> Result<Flow, SignInError> {
-    let content = control.registry.outbound.secrets.unseal_text(ENCRYPTED_FOR, text).await;
+    let content = control.store.outbound().secrets.unseal_text(ENCRYPTED_FOR, text).await;
     let flow: Option<Flow> = content.and_then(|content| serde_json::from_slice(&content).ok());
     let flow =
         flow.ok_or(SignInError::StartAgain("this browser has not begun a sign-in here, or refuses cookies"))?;
@@ -291,7 +291,7 @@ async fn identify(
     let secret = match &client.secret {
         Some(sealed) => {
             let owner = settings::secret_owner(&provider.account, &provider.name);
-            let secret = control.registry.outbound.secrets.unseal_text(&owner, sealed).await;
+            let secret = control.store.outbound().secrets.unseal_text(&owner, sealed).await;
             let lost = "the client secret cannot be decrypted: set it again with `shoal provider update`";
             Some(
                 secret

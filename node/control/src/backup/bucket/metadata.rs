@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use node_core::registry::{Registry, RegistryError};
 use outgoing::{Bucket, ObjectWriter};
 use proto::bucket::layout::backup_object;
 use proto::encrypted_backup::{Encryptor, RecoveryKey, SavedKey};
+use store::{RegistryError, Store};
 
 use super::error::BucketBackupError;
 use super::stored::{StoredBackup, list_backups};
@@ -16,14 +16,14 @@ use crate::job_run::error::JobError;
 const CHUNK_SIZE: usize = 1 << 20;
 
 pub(crate) async fn send(
-    registry: &Registry,
+    store: &Store,
     bucket: &Bucket,
     key: &RecoveryKey,
     name: &str,
     mut export: StateExport,
 ) -> Result<ObjectWriter, JobError> {
     // The keys are read after the state, so that they include those of all its secrets.
-    let keys = registry.outbound.secrets.all_keys().await?;
+    let keys = store.outbound().secrets.all_keys().await?;
     let keys: Vec<_> =
         keys.into_iter().map(|key| SavedKey { number: key.number, bytes: key.bytes }).collect();
     let mut salt = [0; 32];

@@ -7,10 +7,10 @@ pub(crate) mod setup;
 mod stored;
 pub(super) mod unfinished;
 
-use node_core::registry::Registry;
 use outgoing::Bucket;
 use proto::admin::bucket::BucketLocation;
 use proto::encrypted_backup::RecoveryKey;
+use store::Store;
 
 use crate::job_run::error::JobError;
 pub use error::BucketBackupError;
@@ -19,15 +19,12 @@ pub use stored::{StoredBackup, StoredBlobs, list_backups};
 /// Name for which the recovery key is encrypted in the schedule.
 const ENCRYPTION_OWNER: &str = "recovery key";
 
-pub(super) async fn open(registry: &Registry, location: &BucketLocation) -> Result<Bucket, JobError> {
-    Ok(registry.outbound.bucket(&registry.metadata, location).await?)
+pub(super) async fn open(store: &Store, location: &BucketLocation) -> Result<Bucket, JobError> {
+    Ok(store.outbound().bucket(store.metadata(), location).await?)
 }
 
 /// Decrypts the recovery key of a schedule. `None`: there is none, or no node has the key that encrypted it.
-pub(crate) async fn decrypt_recovery_key(
-    registry: &Registry,
-    encrypted: Option<&str>,
-) -> Option<RecoveryKey> {
-    let text = registry.outbound.secrets.unseal_text(ENCRYPTION_OWNER, encrypted?).await?;
+pub(crate) async fn decrypt_recovery_key(store: &Store, encrypted: Option<&str>) -> Option<RecoveryKey> {
+    let text = store.outbound().secrets.unseal_text(ENCRYPTION_OWNER, encrypted?).await?;
     String::from_utf8(text).ok()?.parse().ok()
 }

@@ -8,10 +8,10 @@ use cluster::StateReader;
 use cluster_core::record::Job;
 use cluster_core::state;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use node_core::registry::Registry;
 use outgoing::Bucket;
 use proto::bucket::layout::{backup_object, blob_object};
 use proto::encrypted_backup::RecoveryKey;
+use store::Store;
 
 use super::error::BucketBackupError;
 use super::stored::{StoredBackup, StoredBlobs};
@@ -43,7 +43,7 @@ impl WriteGuard {
     }
 
     /// Fails if another cluster owns the bucket, or if the cluster has started another run.
-    pub(super) async fn check(&self, registry: &Registry, bucket: &Bucket) -> Result<(), JobError> {
+    pub(super) async fn check(&self, store: &Store, bucket: &Bucket) -> Result<(), JobError> {
         match bucket.owner().await? {
             None => return Err(BucketBackupError::NoOwner.into()),
             Some(owner) if owner.is_home => return Err(BucketBackupError::HomeOfBlobs.into()),
@@ -52,13 +52,13 @@ impl WriteGuard {
             }
             Some(_) => {}
         }
-        let now = Self::read(&registry.metadata.read().await?)?;
+        let now = Self::read(&store.metadata().read().await?)?;
         if now.as_ref() == Some(self) { Ok(()) } else { Err(BucketBackupError::Superseded.into()) }
     }
 }
 
 pub(super) struct Pruning<'a> {
-    pub(super) registry: &'a Registry,
+    pub(super) store: &'a Store,
     pub(super) bucket: &'a Bucket,
     pub(super) key: &'a RecoveryKey,
     pub(super) guard: &'a WriteGuard,
@@ -97,7 +97,7 @@ impl Pruning<'_> {
 
     async fn delete(&self, objects: Vec<String>) -> Result<(), JobError> {
         for batch in objects.chunks(BATCH_SIZE) {
-            self.guard.check(self.registry, self.bucket).await?;
+            self.guard.check(self.store, self.bucket).await?;
             let deletions: Vec<_> = batch.iter().map(|object| self.bucket.delete(object)).collect();
             stream::iter(deletions).buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
         }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use cluster::StateReader;
 use cluster_core::record::format_cluster_id;
 use cluster_core::state;
-use node_core::telemetry::log::error_chain;
 use outgoing::{Bucket, BucketAddress, BucketError, BucketFeatures};
 use proto::admin::bucket::BucketLocation;
 use proto::bucket::BucketKind;
 use proto::bucket::layout::{OWNER, Owner};
 use proto::encrypted_backup::{DecryptError, RecoveryKey};
+use runtime::telemetry::log::error_chain;
 
 use super::error::BucketBackupError;
 use super::stored::list_backups;
@@ -145,7 +145,7 @@ pub(crate) async fn prepare(control: &Control, setup: &Setup<'_>) -> Result<Prep
 
 /// Returns the owner of a bucket. Writes nothing.
 pub(crate) async fn owner(control: &Control, location: &BucketLocation) -> Result<Option<Owner>> {
-    let read = async { Ok::<_, JobError>(super::open(&control.registry, location).await?.owner().await?) };
+    let read = async { Ok::<_, JobError>(super::open(&control.store, location).await?.owner().await?) };
     in_time(location, async { read.await.map_err(|error| refusal(location, &error)) }).await
 }
 
@@ -163,13 +163,13 @@ fn refusal(location: &BucketLocation, error: &dyn std::error::Error) -> Error {
 }
 
 async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBucket> {
-    let (registry, Setup { location, is_home, .. }) = (&control.registry, setup);
+    let (store, Setup { location, is_home, .. }) = (&control.store, setup);
     let own = Owner { cluster_id: format_cluster_id(control.node.cluster_id), is_home: *is_home };
     let refused = |error: &dyn std::error::Error| refusal(location, error);
     let given = setup.given_key.map(str::parse::<RecoveryKey>).transpose().map_err(Error::invalid)?;
-    let bucket = super::open(registry, location).await.map_err(|error| refused(&error))?;
+    let bucket = super::open(store, location).await.map_err(|error| refused(&error))?;
     let content = read_content(&bucket).await.map_err(|error| refused(&error))?;
-    let has_bucket = registry.copies.bucket().exists();
+    let has_bucket = store.copies().bucket().exists();
     if !is_home
         && content
             .owner
@@ -184,7 +184,7 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
         checked => checked.map_err(|error| refused(&error))?,
     }
     let (encrypted, is_same_target) = setup.stored_key.unzip();
-    let stored = super::decrypt_recovery_key(registry, encrypted).await;
+    let stored = super::decrypt_recovery_key(store, encrypted).await;
     let chosen = match (setup.replaces_key, &content.newest_header) {
         (true, Some(_)) => Err(Refusal::KeyInUse),
         (true, None) => Ok(None),
@@ -201,7 +201,7 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
         // A running backup ends if this text changes.
         Some(encrypted) => encrypted.to_owned(),
         None => {
-            registry.outbound.secrets.seal_as_text(super::ENCRYPTION_OWNER, key.reveal().as_bytes()).await?
+            store.outbound().secrets.seal_as_text(super::ENCRYPTION_OWNER, key.reveal().as_bytes()).await?
         }
     };
     let had_own_backups = content.owner == Some(Owner { is_home: false, ..own.clone() });
@@ -231,7 +231,7 @@ async fn probe_at_other_nodes(control: &Control, location: &BucketLocation) -> R
     let mut nodes = state::node::nodes(&control.metadata.read_local()?)?;
     nodes.retain(|(node, record)| record.can_keep_copies() && *node != control.this_node());
     let probes: Vec<_> =
-        nodes.iter().map(|(node, _)| control.registry.copies.probe_bucket_at(*node, location)).collect();
+        nodes.iter().map(|(node, _)| control.store.copies().probe_bucket_at(*node, location)).collect();
     let mut notes = Vec::new();
     for (result, (node, _)) in futures::future::join_all(probes).await.into_iter().zip(&nodes) {
         match result {

@@ -1,11 +1,11 @@
 //! Writes one scheduled backup to a bucket.
 
 use blobs::{BlobCopy, Reader};
-use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::error_chain;
 use outgoing::{Bucket, ObjectWriter};
 use proto::bucket::layout::blob_object;
 use proto::encrypted_backup::RecoveryKey;
+use runtime::telemetry::log::error_chain;
+use store::{RegistryError, Store};
 
 use super::error::BucketBackupError;
 use super::metadata;
@@ -31,23 +31,22 @@ pub(in crate::backup) struct BucketBackup {
 impl BucketBackup {
     /// Encrypts and sends the metadata. `run_number` is that of the job at the time of `export`.
     pub(in crate::backup) async fn start(
-        registry: &Registry,
+        store: &Store,
         current: &CurrentSchedule,
         run_number: Option<u64>,
         name: &str,
         export: StateExport,
     ) -> Result<Self, JobError> {
-        let bucket = super::open(registry, &current.stored.schedule.bucket()).await?;
+        let bucket = super::open(store, &current.stored.schedule.bucket()).await?;
         let guard = WriteGuard::new(current, run_number);
-        guard.check(registry, &bucket).await?;
+        guard.check(store, &bucket).await?;
         let aborted = bucket.abort_unfinished_uploads().await;
         if let Ok(uploads @ 1..) = aborted {
             tracing::info!(bucket = %bucket.url(), uploads, "aborted the unfinished uploads of earlier backups");
         }
-        let key =
-            super::decrypt_recovery_key(registry, current.stored.encrypted_recovery_key.as_deref()).await;
+        let key = super::decrypt_recovery_key(store, current.stored.encrypted_recovery_key.as_deref()).await;
         let key = key.ok_or(BucketBackupError::NoRecoveryKey)?;
-        let state = metadata::send(registry, &bucket, &key, name, export).await?;
+        let state = metadata::send(store, &bucket, &key, name, export).await?;
         let stored = StoredBlobs::list(&bucket).await?;
         Ok(Self {
             bucket,
@@ -74,18 +73,18 @@ impl BucketBackup {
     /// if that fails. `needed` are all blobs that the backup lists.
     pub(in crate::backup) async fn finish(
         self,
-        registry: &Registry,
+        store: &Store,
         name: &str,
         keep: u32,
         needed: &[BlobCopy],
     ) -> Result<Option<String>, JobError> {
         let Self { bucket, key, guard, state, stored: mut candidates, abort_failure } = self;
-        guard.check(registry, &bucket).await?;
+        guard.check(store, &bucket).await?;
         let backups = metadata::publish(&bucket, &key, name, state).await?;
         for copy in needed {
             candidates.0.remove(&(copy.digest, copy.generation));
         }
-        let pruning = Pruning { registry, bucket: &bucket, key: &key, guard: &guard };
+        let pruning = Pruning { store, bucket: &bucket, key: &key, guard: &guard };
         let pruned = pruning.run(backups, name, keep as usize, candidates).await;
         Ok(pruned.err().map(|error| error_chain(&error)).or(abort_failure))
     }

@@ -1,9 +1,9 @@
 //! Asks upstream whether it still has a cached image, and decides what to delete here.
 
-use node_core::registry::Registry;
-use node_core::registry::upstream::UpstreamError;
 use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
+use upstream::watch::{look_up_upstream, record_presence};
+use upstream::{UpstreamError, Upstreams};
 
 use crate::caches::cached_images::CachedImage;
 use crate::documents::Mode;
@@ -42,20 +42,22 @@ impl Answers {
 
 /// Fails at any response but 200 and 404. A dry run records nothing, and takes each 404 as confirmed.
 pub(super) async fn ask(
-    registry: &Registry,
+    upstreams: &Upstreams,
     upstream: &Upstream,
     CachedImage { repository, digest, tags, .. }: &CachedImage,
     mode: Mode,
 ) -> Result<Answers, UpstreamError> {
     let record = |reference: Reference, found: Option<_>| async move {
         let since_ms = match mode {
-            Mode::Store => registry.record_presence(repository, &reference, found.is_some()).await?,
+            Mode::Store => {
+                record_presence(upstreams.store(), repository, &reference, found.is_some()).await?
+            }
             Mode::DryRun => Some(0),
         };
         Ok::<_, UpstreamError>(match found {
             Some(found) if found == *digest => Answer::Same,
             Some(_) => Answer::Moved,
-            None if since_ms.is_some_and(|ms| ms + CONFIRMATION_MS <= registry.clock.now_ms()) => {
+            None if since_ms.is_some_and(|ms| ms + CONFIRMATION_MS <= upstreams.store().clock().now_ms()) => {
                 Answer::Deleted
             }
             None => Answer::Missing,
@@ -64,13 +66,13 @@ pub(super) async fn ask(
     let mut answers = Vec::new();
     for tag in tags {
         let reference = Reference::Tag(tag.clone());
-        let found = registry.look_up_upstream(repository, upstream, &reference).await?;
+        let found = look_up_upstream(upstreams, repository, upstream, &reference).await?;
         answers.push((tag.clone(), record(reference, found).await?));
     }
     let reference = Reference::Digest(*digest);
     let found = match answers.iter().any(|(_, answer)| *answer == Answer::Same) {
         true => Some(*digest),
-        false => registry.look_up_upstream(repository, upstream, &reference).await?,
+        false => look_up_upstream(upstreams, repository, upstream, &reference).await?,
     };
     Ok(Answers { tags: answers, image: record(reference, found).await? })
 }

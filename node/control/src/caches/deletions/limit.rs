@@ -4,8 +4,8 @@ use cluster::StateReader;
 use cluster_core::plan::problems::StoppedCache;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
-use node_core::registry::{Registry, RegistryError, RegistryResult as Result};
 use proto::cool_down::{DeletionCount, MAX_DAILY_DELETIONS};
+use store::{RegistryError, RegistryResult as Result, Store};
 
 use super::DAY_MS;
 use crate::caches::cached_images::{CacheId, caches};
@@ -33,21 +33,21 @@ fn with_one_more(before: DeletionCount, now_ms: u64) -> DeletionCount {
 }
 
 /// Counts a deletion before it is made. False: the cache has stopped.
-pub(super) async fn admit(registry: &Registry, cache: &CacheId) -> Result<bool> {
-    let before = read(&registry.metadata.read().await?, cache)?;
-    let after = with_one_more(before, registry.clock.now_ms());
+pub(super) async fn admit(store: &Store, cache: &CacheId) -> Result<bool> {
+    let before = read(&store.metadata().read().await?, cache)?;
+    let after = with_one_more(before, store.clock().now_ms());
     if after != before {
         let text = serde_json::to_string(&after).map_err(|_| RegistryError::Unexpected)?;
-        registry.metadata.propose(records::put(&cache.registry, KIND, cache.prefix.clone(), text)).await?;
+        store.metadata().propose(records::put(&cache.registry, KIND, cache.prefix.clone(), text)).await?;
     }
     Ok(after.stopped_ms.is_none())
 }
 
 /// Lets a stopped cache delete again. Returns whether it had stopped.
-pub(in crate::caches) async fn resume(registry: &Registry, cache: &CacheId) -> Result<bool> {
-    let has_stopped = read(&registry.metadata.read_local()?, cache)?.stopped_ms.is_some();
+pub(in crate::caches) async fn resume(store: &Store, cache: &CacheId) -> Result<bool> {
+    let has_stopped = read(&store.metadata().read_local()?, cache)?.stopped_ms.is_some();
     if has_stopped {
-        registry.metadata.propose(records::deletion(&cache.registry, KIND, cache.prefix.clone())).await?;
+        store.metadata().propose(records::deletion(&cache.registry, KIND, cache.prefix.clone())).await?;
     }
     Ok(has_stopped)
 }

@@ -11,15 +11,19 @@ use std::time::Duration;
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, stream};
 use macros::boxed;
-use node_core::registry::image_deletion::ImageDeletion;
-use node_core::registry::upstream::{UpstreamError, author};
-use node_core::registry::{Registry, RegistryResult as Result};
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::error_chain;
 use proto::cool_down::{TagWatch, WhenDeleted};
 use proto::digest::Digest;
 use proto::name::Reference;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use store::cache_rule::cache_author;
+use store::image_deletion::{ImageDeletion, delete_planned};
+use store::removal::remove;
+use store::{RegistryResult as Result, Store, keep_settings};
 use tokio::task::block_in_place;
+use upstream::read::fetch_tag;
+use upstream::watch::update_watch;
+use upstream::{UpstreamError, Upstreams};
 
 use super::cached_images::{CacheId, CachedImage, caches};
 use super::rules::Following;
@@ -30,7 +34,6 @@ use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::record::Cause;
 pub(super) use limit::resume;
 pub(crate) use limit::stopped_caches;
-use node_core::registry::keep_settings;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -39,7 +42,7 @@ const PREVIEW_TIME: Duration = Duration::from_secs(20);
 const MAX_CONCURRENT_PREVIEWS: usize = 8;
 
 pub struct UpstreamDeletions {
-    registry: Registry,
+    upstreams: Upstreams,
     /// By cache, and the log index of its last change.
     progress: BTreeMap<(CacheId, u64), Progress>,
 }
@@ -66,25 +69,25 @@ impl PeriodicTask for UpstreamDeletions {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let caches = caches(&self.registry.metadata.read_local()?, Following::deletes)?;
+        let caches = caches(&self.upstreams.store().metadata().read_local()?, Following::deletes)?;
         self.progress.retain(|cache, _| caches.contains(cache));
         for cache in caches {
-            run_pass(&self.registry, &cache.0, self.progress.entry(cache.clone()).or_default()).await?;
+            run_pass(&self.upstreams, &cache.0, self.progress.entry(cache.clone()).or_default()).await?;
         }
         Ok(())
     }
 }
 
 impl UpstreamDeletions {
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, progress: BTreeMap::new() }
+    pub fn new(upstreams: Upstreams) -> Self {
+        Self { upstreams, progress: BTreeMap::new() }
     }
 }
 
 /// Checks the images that are due, if any.
-async fn run_pass(registry: &Registry, cache: &CacheId, progress: &mut Progress) -> Result<()> {
-    let has_stopped = limit::read(&registry.metadata.read_local()?, cache)?.stopped_ms.is_some();
-    let now_ms = registry.clock.now_ms();
+async fn run_pass(upstreams: &Upstreams, cache: &CacheId, progress: &mut Progress) -> Result<()> {
+    let has_stopped = limit::read(&upstreams.store().metadata().read_local()?, cache)?.stopped_ms.is_some();
+    let now_ms = upstreams.store().clock().now_ms();
     let is_sweep = now_ms.abs_diff(progress.swept_ms) >= DAY_MS;
     let is_follow_up =
         !has_stopped && (progress.has_stopped || now_ms.abs_diff(progress.pass_ms) >= CONFIRMATION_MS / 2);
@@ -92,14 +95,16 @@ async fn run_pass(registry: &Registry, cache: &CacheId, progress: &mut Progress)
         return Ok(());
     }
     let (mut unchecked, mut failures, mut is_over_limit) = (BTreeSet::new(), (0_u64, None), false);
-    for image in block_in_place(|| cache.images(registry))? {
+    for image in block_in_place(|| cache.images(upstreams.store()))? {
         tokio::task::consume_budget().await;
         let name = (image.repository.clone(), image.digest);
-        if !is_sweep && !progress.unchecked.contains(&name) && !awaits_confirmation(registry, &image, now_ms)?
+        if !is_sweep
+            && !progress.unchecked.contains(&name)
+            && !awaits_confirmation(upstreams.store(), &image, now_ms)?
         {
             continue;
         }
-        match follow(registry, cache, &image).await {
+        match follow(upstreams, cache, &image).await {
             Ok(is_admitted) => is_over_limit |= !is_admitted,
             Err(error) => {
                 unchecked.extend(
@@ -115,7 +120,7 @@ async fn run_pass(registry: &Registry, cache: &CacheId, progress: &mut Progress)
     }
     // Upstream has the images again.
     if has_stopped && !is_over_limit && unchecked.is_empty() {
-        resume(registry, cache).await?;
+        resume(upstreams.store(), cache).await?;
     }
     let swept_ms = if is_sweep { now_ms } else { progress.swept_ms };
     *progress = Progress { swept_ms, pass_ms: now_ms, unchecked, has_stopped: is_over_limit };
@@ -123,64 +128,69 @@ async fn run_pass(registry: &Registry, cache: &CacheId, progress: &mut Progress)
 }
 
 /// Whether one more 404 would delete the image or a tag of it.
-fn awaits_confirmation(registry: &Registry, image: &CachedImage, now_ms: u64) -> Result<bool> {
+fn awaits_confirmation(store: &Store, image: &CachedImage, now_ms: u64) -> Result<bool> {
     let untagged = image.tags.is_empty().then_some(Reference::Digest(image.digest));
     for reference in image.tags.iter().cloned().map(Reference::Tag).chain(untagged) {
-        if registry
-            .watch(&image.repository, &reference)?
+        if upstream::watch::watch(store, &image.repository, &reference)?
             .missing_since_ms
             .is_some_and(|ms| ms + CONFIRMATION_MS <= now_ms)
         {
-            return Ok(plan(registry, image)?.is_some());
+            return Ok(plan(store, image)?.is_some());
         }
     }
     Ok(false)
 }
 
 /// Checks one image, and deletes what upstream has deleted. False: the daily limit prevents that.
-async fn follow(registry: &Registry, cache: &CacheId, image: &CachedImage) -> Result<bool, UpstreamError> {
+async fn follow(upstreams: &Upstreams, cache: &CacheId, image: &CachedImage) -> Result<bool, UpstreamError> {
     // A pass can take hours, in which the settings may change.
-    let upstream = cache.upstream_of(registry, &image.repository)?;
+    let upstream = cache.upstream_of(upstreams.store(), &image.repository)?;
     let Some(upstream) = upstream.filter(|upstream| upstream.when_deleted == WhenDeleted::Delete) else {
         return Ok(true);
     };
-    let answers = ask(registry, &upstream, image, Mode::Store).await?;
+    let answers = ask(upstreams, &upstream, image, Mode::Store).await?;
     if answers.image != Answer::Same {
         for tag in answers.tags_that_are(Answer::Moved) {
             // The image can go once its tags have moved on. The next day tries again.
-            _ = registry.upstreams.fetch_tag(registry, &image.repository, &upstream, &tag).await;
+            _ = fetch_tag(upstreams, &image.repository, &upstream, &tag).await;
         }
     }
-    let deleted = deleted_names(registry, image, &answers)?;
+    let deleted = deleted_names(upstreams.store(), image, &answers)?;
     if !deleted.is_empty() {
-        if !limit::admit(registry, cache).await? {
+        if !limit::admit(upstreams.store(), cache).await? {
             return Ok(false);
         }
-        delete(registry, image, &deleted).await?;
+        delete(upstreams, image, &deleted).await?;
     }
     Ok(true)
 }
 
 /// Returns the tags that go, and then the digest if the image goes too.
-fn deleted_names(registry: &Registry, image: &CachedImage, answers: &Answers) -> Result<Vec<Reference>> {
+fn deleted_names(store: &Store, image: &CachedImage, answers: &Answers) -> Result<Vec<Reference>> {
     let tags = answers.tags_that_are(Answer::Deleted).into_iter().map(Reference::Tag);
     let names = tags.chain(answers.delete_image().then_some(Reference::Digest(image.digest)));
     let names = Vec::from_iter(names);
-    Ok(if names.is_empty() || plan(registry, image)?.is_some() { names } else { Vec::new() })
+    Ok(if names.is_empty() || plan(store, image)?.is_some() { names } else { Vec::new() })
 }
 
 /// Plans the deletion of an image. `None`: there is a reason to keep it, and its tags stay too.
 fn plan(
-    registry: &Registry,
+    store: &Store,
     CachedImage { repository, digest, .. }: &CachedImage,
 ) -> Result<Option<ImageDeletion>> {
-    let reader = registry.metadata.read_local()?;
+    let reader = store.metadata().read_local()?;
     let Some(cache) = keep_settings(&reader, repository)?.cache else { return Ok(None) };
-    let how = (Cause::Upstream(cache), Removal::Trash);
-    Ok(ImageDeletion::plan(&reader, repository, &Reference::Digest(*digest), how)?.ok())
+    Ok(ImageDeletion::plan(
+        &reader,
+        repository,
+        &Reference::Digest(*digest),
+        Cause::Upstream(cache),
+        Removal::Trash,
+    )?
+    .ok())
 }
 
-async fn delete(registry: &Registry, image: &CachedImage, names: &[Reference]) -> Result<()> {
+async fn delete(upstreams: &Upstreams, image: &CachedImage, names: &[Reference]) -> Result<()> {
     let (CachedImage { repository, digest, tags, .. }, mut is_trashed) = (image, false);
     let forget = |watch: &mut TagWatch| {
         // If it returns, it needs two new 404s.
@@ -188,45 +198,47 @@ async fn delete(registry: &Registry, image: &CachedImage, names: &[Reference]) -
         watch.hold.iter_mut().for_each(|hold| (hold.was_deleted, hold.new_since_ms) = (true, None));
     };
     for name in names {
-        registry.update_watch(repository, name, &forget).await?;
+        update_watch(upstreams.store(), repository, name, &forget).await?;
     }
     // It may have got another tag meanwhile.
     if let Some(Reference::Digest(_)) = names.last()
-        && let Some(plan) =
-            plan(registry, image)?.filter(|plan| plan.removed_tags.iter().all(|tag| tags.contains(tag)))
+        && let Some(plan) = plan(upstreams.store(), image)?
+            .filter(|plan| plan.removed_tags.iter().all(|tag| tags.contains(tag)))
     {
-        is_trashed = registry.delete_planned(plan, &author()).await?.is_ok();
+        is_trashed = delete_planned(upstreams.store(), plan, &cache_author()).await?.is_ok();
     }
     for name in names {
         match name {
             _ if is_trashed => {}
             Reference::Digest(_) => continue,
             Reference::Tag(tag) => {
-                let settings = keep_settings(&registry.metadata.read_local()?, repository)?;
+                let settings = keep_settings(&upstreams.store().metadata().read_local()?, repository)?;
                 let Some(cause) = settings.cache.clone().map(Cause::Upstream) else { continue };
                 let untag =
                     RemoveImage::of_user(repository.clone(), Some(*digest), Removal::Tags(vec![tag.clone()]));
-                if registry.remove(RemoveImage { cause, settings, ..untag }, Some(&author())).await?.is_err()
+                if remove(upstreams.store(), RemoveImage { cause, settings, ..untag }, Some(&cache_author()))
+                    .await?
+                    .is_err()
                 {
                     continue;
                 }
             }
         }
-        registry.upstreams.watch_metrics().deleted.fetch_add(1, Relaxed);
+        upstreams.watch_metrics().deleted.fetch_add(1, Relaxed);
         tracing::info!(%repository, reference = %name, "upstream has deleted this tag or image: deleted it here");
     }
     Ok(())
 }
 
 /// Returns a line for each tag and image that would be deleted. Changes nothing.
-pub(super) async fn preview(registry: &Registry, cache: &CacheId) -> Result<Vec<String>> {
-    let images = block_in_place(|| cache.images(registry))?;
+pub(super) async fn preview(upstreams: &Upstreams, cache: &CacheId) -> Result<Vec<String>> {
+    let images = block_in_place(|| cache.images(upstreams.store()))?;
     let count = images.len();
     let check = |image: CachedImage| async move {
-        let upstream = cache.upstream_of(registry, &image.repository).ok()??;
-        let answers = ask(registry, &upstream, &image, Mode::DryRun).await.ok()?;
+        let upstream = cache.upstream_of(upstreams.store(), &image.repository).ok()??;
+        let answers = ask(upstreams, &upstream, &image, Mode::DryRun).await.ok()?;
         let line = |name: &Reference| format!("would delete {}", image_name(&image.repository, name));
-        Some(Vec::from_iter(deleted_names(registry, &image, &answers).ok()?.iter().map(line)))
+        Some(Vec::from_iter(deleted_names(upstreams.store(), &image, &answers).ok()?.iter().map(line)))
     };
     let checks = stream::iter(images).map(check).buffer_unordered(MAX_CONCURRENT_PREVIEWS);
     let results: Vec<_> = checks.take_until(tokio::time::sleep(PREVIEW_TIME)).collect().await;

@@ -9,8 +9,8 @@ use anyhow::{Context as _, Result, ensure};
 use cluster::Metadata;
 use cluster_core::state;
 use instant_acme::ChallengeType;
-use node_core::telemetry::log::now_ms;
 use proto::identity::RegistryId;
+use runtime::wall_clock::now_ms;
 
 use super::state::{Challenge, OrderState};
 use crate::Control;

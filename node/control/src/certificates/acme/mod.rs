@@ -13,7 +13,7 @@ mod state;
 use std::sync::Arc;
 
 use anyhow::bail;
-use node_core::auth::actor::Actor;
+use auth::actor::Actor;
 
 pub use challenges::{answer_tls_challenges, http_challenge_response};
 pub use orders::AcmeOrders;

@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result};
 use cluster_core::state;
 use instant_acme::CertificateIdentifier;
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::settings::DocumentId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use time::OffsetDateTime;
@@ -111,7 +111,7 @@ impl AcmeOrders {
     }
 
     fn http(&self) -> Result<AcmeHttp> {
-        let client = self.control.registry.outbound.client.clone();
+        let client = self.control.store.outbound().client.clone();
         client
             .map(AcmeHttp::new)
             .context("this node cannot send requests to other servers: its log tells why")

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use cluster_core::plan::problems::release_problem;
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
-use node_core::registry::Registry;
 use parking_lot::{Mutex, MutexGuard};
 use proto::admin::edges::{EdgeInfo, EdgeState, FleetTraffic};
 use proto::identity::NodeId;
+use store::Store;
 
 pub(crate) use self::table::{Row, Table};
 pub use self::upkeep::FleetUpkeep;
@@ -24,7 +24,7 @@ pub use self::upkeep::FleetUpkeep;
 /// Empty at an edge. Clones share the table.
 #[derive(Clone)]
 pub struct Fleet {
-    registry: Registry,
+    store: Store,
     table: Arc<Mutex<Table>>,
 }
 
@@ -32,8 +32,8 @@ pub struct Fleet {
 type Cursor = Option<(u64, u64)>;
 
 impl Fleet {
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, table: Arc::default() }
+    pub fn new(store: Store) -> Self {
+        Self { store, table: Arc::default() }
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
@@ -42,11 +42,11 @@ impl Fleet {
 
     /// Describes the edges among `nodes`, the worst first.
     pub(crate) fn edges(&self, nodes: &[(NodeId, NodeRecord)]) -> Vec<EdgeInfo> {
-        let (now_ms, table) = (self.registry.clock.now_ms(), self.table());
+        let (now_ms, table) = (self.store.clock().now_ms(), self.table());
         let edges =
-            nodes.iter().filter(|(_, record)| record.kind == NodeKind::Edge && self.registry.edge.is_none());
+            nodes.iter().filter(|(_, record)| record.kind == NodeKind::Edge && self.store.edge().is_none());
         let floor =
-            self.registry.metadata.read_local().ok().and_then(|view| state::cluster::floor(&view).ok());
+            self.store.metadata().read_local().ok().and_then(|view| state::cluster::floor(&view).ok());
         let describe = |(node, record): &(NodeId, NodeRecord)| {
             let mut edge = table.describe(*node, record, now_ms);
             edge.problems.extend(release_problem(record.levels.newest, floor.unwrap_or(0)));
@@ -72,17 +72,17 @@ impl Fleet {
     }
 
     pub(crate) fn traffic(&self) -> FleetTraffic {
-        self.table().history.describe(self.registry.clock.now_ms())
+        self.table().history.describe(self.store.clock().now_ms())
     }
 
     /// Returns whether the report is accepted.
     pub(crate) fn receive(&self, node: NodeId, record: &NodeRecord, row: Row) -> bool {
-        self.table().receive(node, record, row, self.registry.clock.now_ms())
+        self.table().receive(node, record, row, self.store.clock().now_ms())
     }
 
     /// Answers another full node. Versions begin anew after a crash.
     pub(crate) fn changes(&self, cursor: Cursor) -> impl serde::Serialize + use<> {
-        let incarnation = self.registry.copies.incarnation;
+        let incarnation = self.store.copies().incarnation;
         (
             incarnation,
             self.table()

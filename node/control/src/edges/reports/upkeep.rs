@@ -10,10 +10,10 @@ use cluster_core::record::NodeRecord;
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
-use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::edge_metrics::EdgeFigures;
 use proto::admin::edges::EdgeState;
 use proto::identity::NodeId;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::edge_metrics::EdgeFigures;
 
 use super::table::Changes;
 use super::{Cursor, Fleet};
@@ -54,7 +54,7 @@ impl PeriodicTask for FleetUpkeep {
     async fn run_once(&mut self) -> TaskResult {
         let has_edges = self.has_edges();
         if has_edges || self.asked.is_none_or(|at| at.elapsed() >= QUIET_INTERVAL) {
-            let others = full_nodes(&self.control.registry)
+            let others = full_nodes(&self.control.store)
                 .into_iter()
                 .map(|(node, _)| node)
                 .filter(|node| *node != self.control.this_node());
@@ -95,14 +95,14 @@ impl FleetUpkeep {
     }
 
     async fn read_changes(&self, node: NodeId) -> (NodeId, Cursor) {
-        let (registry, first) = (&self.control.registry, self.cursors.get(&node).copied().flatten());
+        let (store, first) = (&self.control.store, self.cursors.get(&node).copied().flatten());
         let mut cursor = first;
         while let Ok((incarnation, changes)) =
-            call::<(u64, Changes)>(registry, node, Topic::Rows, &cursor, ROWS_TIMEOUT).await
+            call::<(u64, Changes)>(store, node, Topic::Rows, &cursor, ROWS_TIMEOUT).await
         {
             let (version, more, is_first) =
                 (changes.version, changes.more, first.is_none_or(|(known, _)| known != incarnation));
-            let Ok(reader) = registry.metadata.read_local() else { break };
+            let Ok(reader) = store.metadata().read_local() else { break };
             // If one of the two has not applied a join or a removal yet, the next round asks again.
             if !self.fleet.table().merge(changes, is_first, |node| state::node::node(&reader, node).ok()?) {
                 break;
@@ -124,7 +124,7 @@ impl FleetUpkeep {
         table.observe(
             &nodes,
             following,
-            self.control.registry.clock.now_ms(),
+            self.control.store.clock().now_ms(),
             has_quorum.then_some(elapsed.as_millis() as u64),
         );
         drop(table);

@@ -1,8 +1,8 @@
 //! Translates files with the users and robots of a source, so that their passwords and pull secrets keep working.
 
-use node_core::auth::AWS_USER;
-use node_core::auth::password::{MAX_BCRYPT_COST, is_bcrypt};
-use node_core::auth::robot::is_adoptable;
+use auth::AWS_USER;
+use auth::password::{MAX_BCRYPT_COST, is_bcrypt};
+use auth::robot::is_adoptable;
 use outgoing::source::harbor::{Robot, RobotPermission};
 use proto::admin::iam::RobotGrant;
 use proto::grant::Right;

@@ -11,10 +11,11 @@ mod retention;
 mod setting;
 mod store;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::state;
 use cluster_core::state::principal::{role, user};
-use node_core::auth::actor::Actor;
+use gates::scan::advisory_store::advisories;
 use outgoing::source::harbor::{Project, Robot};
 use proto::admin::imports::{PolicyImport, PolicyReport, Remark, Translated};
 use proto::arn::PrincipalArn;
@@ -55,7 +56,7 @@ pub(super) async fn import(
         request.logins.as_deref().unwrap_or_default(),
         &robots,
         &source.settings,
-        control.registry.clock.now_ms(),
+        control.store.clock().now_ms(),
         &mut translation,
     );
     let Translation { mut settings, mut skipped } = translation;
@@ -71,7 +72,7 @@ pub(super) async fn import(
             skipped.push(Remark::new(item, format!("the {kind} ({summary}) {reason}")));
             continue;
         }
-        if kind == "gate" && !exists && control.registry.advisories().await?.is_none() {
+        if kind == "gate" && !exists && advisories(&control.gates).await?.is_none() {
             warnings.push(format!(
                 "the gate {item} refuses every pull while there are no advisories: run `shoal scan enable`"
             ));
@@ -139,7 +140,7 @@ async fn read_source(
                         or_skip(source, &format!("policy of {name}"), read, translation).await?.flatten();
                     let (found, reader) = (
                         ecr::RepositorySettings { repository, lifecycle_policy, policy },
-                        source.registry.metadata.read_local()?,
+                        source.upstreams.store().metadata().read_local()?,
                     );
                     ecr::translate(
                         found,
@@ -195,7 +196,7 @@ async fn read_harbor(
     }
     for project in projects {
         let found = read_project(source, project, translation).await?;
-        harbor::translate(&found, names, settings, source.registry.clock.now_ms(), translation);
+        harbor::translate(&found, names, settings, source.upstreams.store().clock().now_ms(), translation);
     }
     Ok(robots)
 }

@@ -1,12 +1,12 @@
 //! Describes and stores translated settings. Each goes through the operation that users call, with their permissions.
 
+use auth::actor::Actor;
+use auth::robot::adopted;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument};
 use cluster_core::state;
 use cluster_core::state::import::record_id;
 use cluster_core::state::principal::{robot_token, user};
-use node_core::auth::actor::Actor;
-use node_core::auth::robot::adopted;
 use proto::admin::caches::NewCache;
 use proto::admin::gate::{ExceptionTerms, GateExceptionRequest, NewGate};
 use proto::admin::iam::IamCall;

@@ -1,16 +1,16 @@
 //! Errors of exports, and whether they concern one image or all.
 
-use crate::job_run::error::JobError;
 use std::sync::Arc;
 
 use outgoing::{RegistryClient, RemoteError};
 use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
 use proto::name::{RepositoryName, Tag};
+use store::RegistryError;
+use store::outbound::OutboundError;
+use upstream::UpstreamError;
 
-use node_core::registry::RegistryError;
-use node_core::registry::outbound::OutboundError;
-use node_core::registry::upstream::UpstreamError;
+use crate::job_run::error::JobError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExportError {

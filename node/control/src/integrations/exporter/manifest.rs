@@ -1,13 +1,12 @@
 //! Stores manifests in the other registry. Fallback tags there move only if no signature is lost.
 
 use bytes::Bytes;
-use node_core::registry::StoredManifest;
 use outgoing::{RegistryClient, RemoteError};
 use proto::digest::Digest;
-use proto::image_manifests::ImageManifest;
-use proto::image_manifests::is_own_tag;
+use proto::image_manifests::{ImageManifest, is_own_tag};
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
+use store::StoredManifest;
 
 /// Stores a manifest under its tags, or under its digest if it has none but fallback tags. Returns a fallback tag that
 /// was not changed, because its manifest cannot be merged with this one. `replaced` has the lists that are not merged.

@@ -11,11 +11,10 @@ use proto::digest::{Algorithm, Digest};
 use proto::integration::Export;
 use proto::name::Reference;
 use proto::settings::DocumentId;
+use runtime::telemetry::log::error_chain;
+use store::{BATCH_SIZE, RegistryError, RegistryResult as Result, propose_all};
 
 use crate::records;
-use node_core::registry::{BATCH_SIZE, propose_all};
-use node_core::registry::{RegistryError, RegistryResult as Result};
-use node_core::telemetry::log::error_chain;
 
 const KIND: RegistryDocument = RegistryDocument::Exported;
 

@@ -6,13 +6,10 @@ use cluster_core::plan::replication::TagSelection;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
 use proto::digest::Digest;
-use proto::image_manifests::{ImageManifest, TooManyManifests};
+use proto::image_manifests::{ImageManifest, TooManyManifests, is_own_tag};
 use proto::integration::ImageFilter;
-
-use node_core::registry::Registry;
-use node_core::registry::tagged_images::tags_pointing_to;
-use node_core::registry::{RefusableResult, RegistryResult as Result};
-use proto::image_manifests::is_own_tag;
+use store::tagged_images::tags_pointing_to;
+use store::{RefusableResult, RegistryResult as Result, Store};
 
 /// Returns all manifests that belong to an image. The image itself comes last, with the tags to set in the other
 /// registry: those of `tags` that the filter selects. Empty if the filter leaves the image out.
@@ -20,13 +17,13 @@ use proto::image_manifests::is_own_tag;
 /// The filter judges images. Platforms, signatures and other attached manifests go with theirs. With any filter for
 /// tags, an image needs a selected tag: an untagged manifest may be a platform whose index has not arrived yet.
 pub(super) fn selected_manifests(
-    registry: &Registry,
+    store: &Store,
     filter: &ImageFilter,
     repository: &RepositoryId,
     digest: &Digest,
     tags: &TagSelection,
 ) -> RefusableResult<Vec<ImageManifest>, TooManyManifests> {
-    let reader = &registry.metadata.read_local()?;
+    let reader = &store.metadata().read_local()?;
     if filter.filters_tags() && !has_selected_tag(reader, filter, repository, *digest)? {
         return Ok(Ok(Vec::new()));
     }

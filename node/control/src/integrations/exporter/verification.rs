@@ -7,15 +7,16 @@ use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::TagSelection;
 use cluster_core::state;
 use futures::StreamExt as _;
-use node_core::registry::tagged_images::{TaggedImage, repository_images};
-use node_core::telemetry::log::error_chain;
 use parking_lot::Mutex;
 use proto::admin::imports::{Remark, Verification};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::image_manifests::ImageManifest;
-use proto::image_manifests::is_own_tag;
+use proto::image_manifests::{ImageManifest, is_own_tag};
 use proto::name::{Reference, RepositoryName};
+use runtime::telemetry::log::error_chain;
+use store::recall::recall_of_image;
+use store::stored_manifest::stored_manifest;
+use store::tagged_images::{TaggedImage, repository_images};
 
 use super::selection::selected_manifests;
 use super::{ExportError, Exporter};
@@ -29,7 +30,7 @@ type Compared = Mutex<BTreeSet<String>>;
 
 impl Exporter<'_> {
     pub(crate) async fn verify(&self, registry: &RegistryId, after: Option<String>) -> Result<Verification> {
-        let (started, metadata) = (Instant::now(), &self.registry.metadata);
+        let (started, metadata) = (Instant::now(), self.upstreams.store().metadata());
         let mut names =
             state::repository::repositories(&metadata.read_local()?, registry, None, usize::MAX)?.items;
         names.retain(|name| self.export.selection.matches_repository(name));
@@ -66,13 +67,19 @@ impl Exporter<'_> {
     ) -> Result<Option<Vec<Remark>>, ExportError> {
         let TaggedImage { repository, digest, .. } = image;
         let select = || {
-            selected_manifests(self.registry, &self.export.selection, repository, digest, &TagSelection::All)
+            selected_manifests(
+                self.upstreams.store(),
+                &self.export.selection,
+                repository,
+                digest,
+                &TagSelection::All,
+            )
         };
         let manifests = tokio::task::block_in_place(select)??;
         if manifests.is_empty() {
             return Ok(None);
         }
-        if let Some(recalled) = self.registry.recall_of_image(repository, digest)? {
+        if let Some(recalled) = recall_of_image(self.upstreams.store(), repository, digest)? {
             return Err(ExportError::Recalled(recalled));
         }
         let (there, mut differences) = (self.remote_name(&repository.name)?, Vec::new());
@@ -90,7 +97,9 @@ impl Exporter<'_> {
         differences: &mut Vec<Remark>,
     ) -> Result<(), ExportError> {
         let (digest, name) = (manifest.digest, &repository.name);
-        let Some(stored) = self.registry.stored_manifest(repository, &digest)? else { return Ok(()) };
+        let Some(stored) = stored_manifest(self.upstreams.store(), repository, &digest)? else {
+            return Ok(());
+        };
         let is_new = |name: String| compared.lock().insert(name);
         let failed = |error| self.export_error(error);
         for tag in manifest.tags.iter().filter(|tag| is_new(tag.to_string())) {

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use advisories::ImportError;
 use blobs::{BlobError, BlobStore};
-use node_core::registry::upstream::connection_advice;
-use node_core::telemetry::log::error_chain;
 use outgoing::header::{self, HeaderMap, HeaderValue};
 use outgoing::{Client, HttpResponse, Method, OutgoingError, StatusCode, Url};
 use proto::advisory_source::MAX_DOWNLOAD_SIZE;
+use runtime::telemetry::log::error_chain;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use upstream::connection_advice;
 
 use super::stored::Validator;
 

@@ -12,8 +12,10 @@ use std::time::Instant;
 use advisories::{DataSet, Import, ImportError, ShrinkPolicy};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
-use node_core::registry::{Registry, RegistryError};
+use gates::Gates;
+use gates::scan::advisory_store::{advisories, advisories_digest, import_advisories};
 use proto::advisory_source::Feed;
+use store::{RegistryError, Store};
 use tokio_util::sync::CancellationToken;
 
 use super::download::{Downloader, FileError};
@@ -24,15 +26,17 @@ use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 
 pub(crate) async fn run(
-    registry: &Registry,
+    gates: &Gates,
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    if read(registry).await?.is_some_and(|stored| stored.updated_ms.is_none()) {
-        needs::request_for_earlier_scans(registry).await?;
+    if read(gates.store()).await?.is_some_and(|stored| stored.updated_ms.is_none()) {
+        needs::request_for_earlier_scans(gates).await?;
     }
-    let Some(began) = read(registry).await? else { return Ok(JobResult::complete("there are no updates")) };
-    let (data, started_ms) = (registry.advisories().await?, registry.clock.now_ms());
+    let Some(began) = read(gates.store()).await? else {
+        return Ok(JobResult::complete("there are no updates"));
+    };
+    let (data, started_ms) = (advisories(gates).await?, gates.store().clock().now_ms());
     let (digest, present) = (data.as_ref().map(|data| data.digest()), ecosystems(data.as_deref()));
     let plan = began.plan(&present, is_requested, started_ms);
     let mut result = began.clone();
@@ -44,31 +48,31 @@ pub(crate) async fn run(
     let file = if plan.sources.is_empty() {
         None
     } else {
-        update(registry, data, &plan, &mut result, progress).await?
+        update(gates.store(), data, &plan, &mut result, progress).await?
     };
-    registry.metadata.wait_until_current().await?;
-    if registry.advisories_digest()? != digest {
+    gates.store().metadata().wait_until_current().await?;
+    if advisories_digest(gates.store())? != digest {
         return Ok(JobResult { is_complete: false, summary: "an import came first".to_owned() });
     }
     if let Some(file) = file {
         // Each source was compared with its earlier data.
-        registry.import_advisories(file, ShrinkPolicy::Allow).await?.map_err(JobError::Advisories)?;
+        import_advisories(gates, file, ShrinkPolicy::Allow).await?.map_err(JobError::Advisories)?;
     }
-    result.data = registry.advisories_digest()?;
+    result.data = advisories_digest(gates.store())?;
     // Also if an earlier run has stored the data set and was interrupted before this request.
     if result.data != began.data {
         let matching = JobCommand { job: Job::Matching, change: JobChange::Request };
-        registry.metadata.propose(Command::Job(Box::new(matching))).await?;
+        gates.store().metadata().propose(Command::Job(Box::new(matching))).await?;
     }
     result.updated_ms = if plan.is_whole { Some(started_ms) } else { result.updated_ms };
-    StoredUpdates::change(registry, |stored| stored.finish(&began, &result)).await?;
+    StoredUpdates::change(gates.store(), |stored| stored.finish(&began, &result)).await?;
     let (checked, failed) = (plan.sources.len(), result.failed_sources().len());
     let outcome = if result.data == digest { "nothing new" } else { "new advisories" };
     Ok(JobResult::complete(format!("{checked} sources checked, {failed} failed, {outcome}")))
 }
 
-async fn read(registry: &Registry) -> Result<Option<StoredUpdates>, JobError> {
-    Ok(StoredUpdates::read(&registry.metadata.read().await?)?.map(|(stored, _)| stored))
+async fn read(store: &Store) -> Result<Option<StoredUpdates>, JobError> {
+    Ok(StoredUpdates::read(&store.metadata().read().await?)?.map(|(stored, _)| stored))
 }
 
 fn ecosystems(data: Option<&DataSet>) -> BTreeSet<String> {
@@ -78,7 +82,7 @@ fn ecosystems(data: Option<&DataSet>) -> BTreeSet<String> {
 
 /// Updates the sources of `plan`, and records their states in `stored`. Returns the new data set, if anything changed.
 async fn update(
-    registry: &Registry,
+    store: &Store,
     data: Option<Arc<DataSet>>,
     plan: &UpdatePlan,
     stored: &mut StoredUpdates,
@@ -86,7 +90,7 @@ async fn update(
 ) -> Result<Option<File>, JobError> {
     let stop = CancellationToken::new();
     let _stops_threads = stop.clone().drop_guard();
-    let (client, blobs) = (registry.outbound.client()?.clone(), registry.blobs.clone());
+    let (client, blobs) = (store.outbound().client()?.clone(), store.blobs().clone());
     let mut import = Import::new(&blobs.scratch_directory());
     let import =
         blocking(move || data.map_or(Ok(()), |data| import.add_data_set(&data)).map(|()| import)).await??;
@@ -102,12 +106,12 @@ async fn update(
         },
         urls: stored.settings.urls.clone(),
         policy: if plan.is_forced { ShrinkPolicy::Allow } else { ShrinkPolicy::Refuse },
-        now_ms: registry.clock.now_ms(),
+        now_ms: store.clock().now_ms(),
     };
     progress.total.store(plan.sources.len() as u64, Relaxed);
     for name in &plan.sources {
         let (source, mut state) = (name.clone(), stored.sources.remove(name).unwrap_or_default());
-        updater.now_ms = registry.clock.now_ms();
+        updater.now_ms = store.clock().now_ms();
         let step = move || {
             update_source(&mut updater, &source, &mut state);
             (updater, state)

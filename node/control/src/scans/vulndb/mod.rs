@@ -9,13 +9,13 @@ mod osv;
 pub(crate) mod stored;
 mod updater;
 
+use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use cluster_core::state;
 use macros::boxed;
-use node_core::auth::actor::Actor;
 use outgoing::Url;
 use proto::admin::setting::Changed;
 use proto::admin::vulndb::{UpdateRequest, UpdateSettings, UpdateStatus};

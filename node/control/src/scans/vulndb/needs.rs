@@ -7,10 +7,12 @@ use advisories::needed_ecosystems;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Job;
 use cluster_core::state;
-use node_core::registry::{Registry, RegistryError};
+use gates::Gates;
+use gates::scan::advisory_store::advisories;
 use proto::advisory_source::DEFAULT_ECOSYSTEMS;
 use proto::digest::Digest;
 use proto::finding::Coverage;
+use store::RegistryError;
 
 use super::stored::StoredUpdates;
 
@@ -22,29 +24,29 @@ const PAGE_SIZE: usize = 500;
 
 /// Lets the updates, if they are on, download those of `ecosystems` that the advisories lack. Returns these.
 pub(crate) async fn request(
-    registry: &Registry,
+    gates: &Gates,
     mut ecosystems: BTreeSet<String>,
 ) -> Result<BTreeSet<String>, RegistryError> {
-    let data = registry.advisories().await?;
+    let data = advisories(gates).await?;
     let is_present = |name: &String| data.as_ref().is_some_and(|data| data.sources().contains_key(name));
     ecosystems.retain(|name| DEFAULT_ECOSYSTEMS.contains(&name.as_str()) && !is_present(name));
-    if !ecosystems.is_empty() && registry.edge.is_none() {
-        StoredUpdates::change(registry, |stored| stored.needed.extend(ecosystems.iter().cloned())).await?;
+    if !ecosystems.is_empty() && gates.store().edge().is_none() {
+        StoredUpdates::change(gates.store(), |stored| stored.needed.extend(ecosystems.iter().cloned()))
+            .await?;
     }
     Ok(ecosystems)
 }
 
 /// Returns the ecosystems of an image, if there are automatic updates. Reads its layers.
 pub(crate) async fn of_image(
-    registry: &Registry,
+    gates: &Gates,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<BTreeSet<String>, RegistryError> {
-    if StoredUpdates::read(&registry.metadata.read_local()?)?.is_none() {
+    if StoredUpdates::read(&gates.store().metadata().read_local()?)?.is_none() {
         return Ok(BTreeSet::new());
     }
-    Ok(registry
-        .inventory(repository, digest)
+    Ok(gates::scan::inventory(gates, repository, digest)
         .await?
         .map(|inventory| needed_ecosystems(&inventory))
         .unwrap_or_default())
@@ -52,13 +54,10 @@ pub(crate) async fn of_image(
 
 /// Requests `ecosystems`, and waits until the updates have tried to download them, so that a scan does not end with a
 /// gap that is about to close. Returns false if they are still at it.
-pub(crate) async fn wait_for(
-    registry: &Registry,
-    ecosystems: BTreeSet<String>,
-) -> Result<bool, RegistryError> {
-    let (missing, began) = (request(registry, ecosystems).await?, Instant::now());
+pub(crate) async fn wait_for(gates: &Gates, ecosystems: BTreeSet<String>) -> Result<bool, RegistryError> {
+    let (missing, began) = (request(gates, ecosystems).await?, Instant::now());
     let is_ready = || -> Result<bool, RegistryError> {
-        let reader = registry.metadata.read_local()?;
+        let reader = gates.store().metadata().read_local()?;
         let Some((stored, _)) = StoredUpdates::read(&reader)? else { return Ok(true) };
         let is_stuck =
             state::job::job(&reader, &Job::Vulndb)?.is_none_or(|job| job.is_paused || job.failures > 0);
@@ -80,30 +79,30 @@ pub(crate) fn uncovered(coverage: &Coverage) -> BTreeSet<String> {
 
 /// Returns an ecosystem for which a scan had no advisories because no download of it has succeeded.
 pub(crate) async fn failed_download(
-    registry: &Registry,
+    gates: &Gates,
     coverage: &Coverage,
 ) -> Result<Option<String>, RegistryError> {
-    let stored = StoredUpdates::read(&registry.metadata.read_local()?)?;
-    let Some(((stored, _), data)) = stored.zip(registry.advisories().await?) else { return Ok(None) };
+    let stored = StoredUpdates::read(&gates.store().metadata().read_local()?)?;
+    let Some(((stored, _), data)) = stored.zip(advisories(gates).await?) else { return Ok(None) };
     let has_failed = |name: &String| stored.sources.get(name).is_some_and(|source| source.failure.is_some());
     Ok(uncovered(coverage).into_iter().find(|name| has_failed(name) && !data.sources().contains_key(name)))
 }
 
 /// Requests the ecosystems of the images that were scanned before the updates were switched on.
-pub(super) async fn request_for_earlier_scans(registry: &Registry) -> Result<(), RegistryError> {
+pub(super) async fn request_for_earlier_scans(gates: &Gates) -> Result<(), RegistryError> {
     let (mut ecosystems, mut after) = (BTreeSet::new(), None);
     loop {
-        let page = state::image::scans(&registry.metadata.read_local()?, after.as_ref(), PAGE_SIZE)?;
+        let page = state::image::scans(&gates.store().metadata().read_local()?, after.as_ref(), PAGE_SIZE)?;
         after = page.items.last().map(|(repository, digest, _)| (repository.clone(), *digest));
         for (repository, digest, scan) in page.items {
             // A scan with advisories and without a remark has no gap.
             if scan.ended.is_some_and(|ended| ended.advisories_digest.is_none() || !ended.reason.is_empty()) {
                 // One image that cannot be read must not hold up the others.
-                ecosystems.extend(of_image(registry, &repository, &digest).await.unwrap_or_default());
+                ecosystems.extend(of_image(gates, &repository, &digest).await.unwrap_or_default());
             }
         }
         if !page.more {
-            return request(registry, ecosystems).await.map(drop);
+            return request(gates, ecosystems).await.map(drop);
         }
     }
 }

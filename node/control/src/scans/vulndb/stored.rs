@@ -8,13 +8,13 @@ use cluster_core::command::{Command, JobChange, JobCommand, Response};
 use cluster_core::plan::problems::FailedSource;
 use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
 use cluster_core::state::{self, StateError};
-use node_core::registry::{Registry, RegistryError};
 use proto::admin::vulndb::{SourceCheck, UpdateRequest, UpdateSettings};
 use proto::advisory_source::Feed;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
+use store::{RegistryError, Store};
 
 use crate::documents::{Document, Fields, Format, field, stored_as_json};
 use crate::job_run::clock::due_ms;
@@ -113,9 +113,9 @@ impl StoredUpdates {
     }
 
     /// Changes the document, if there is one. Calls `change` again if another request has changed it meanwhile.
-    pub(super) async fn change(registry: &Registry, change: impl Fn(&mut Self)) -> Result<(), RegistryError> {
+    pub(super) async fn change(store: &Store, change: impl Fn(&mut Self)) -> Result<(), RegistryError> {
         for _ in 0..MAX_ATTEMPTS {
-            let reader = registry.metadata.read().await?;
+            let reader = store.metadata().read().await?;
             let Some(((before, document), cluster)) =
                 Self::read(&reader)?.zip(state::cluster::cluster(&reader)?)
             else {
@@ -135,7 +135,7 @@ impl StoredUpdates {
                 condition: DocumentCondition::Replace(document.changed_index),
                 jobs: vec![Job::Vulndb],
             });
-            let response = registry.metadata.propose(Command::Repository(Box::new(put))).await?;
+            let response = store.metadata().propose(Command::Repository(Box::new(put))).await?;
             if matches!(response, Response::DocumentStored { .. }) {
                 return Ok(());
             }

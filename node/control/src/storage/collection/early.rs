@@ -20,9 +20,9 @@ use cluster_core::state::collection::{UnusedLink, unused_links};
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
+use store::propose_all;
 
 use super::{BATCH_SIZE, GarbageCollection, JobError, PAGE_SIZE, release_link};
-use node_core::registry::propose_all;
 
 /// Longest expected time between two requests of a push.
 const MAX_PUSH_PAUSE: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ impl GarbageCollection<'_> {
     /// Removes links before their leases end, unless a push may need them. Returns the number, and a note for the
     /// summary about links that stay.
     pub(super) async fn release_early(&self) -> Result<(u64, String), JobError> {
-        let metadata = &self.registry.metadata;
+        let metadata = self.store.metadata();
         let started_ms = state::log_time(&metadata.read_local()?)?;
         let candidates = self.unused_links()?;
         if candidates.is_empty() {
@@ -90,7 +90,7 @@ impl GarbageCollection<'_> {
 
     /// Returns all unused links, even if their leases have not ended.
     fn unused_links(&self) -> Result<Vec<UnusedLink>, JobError> {
-        let reader = self.registry.metadata.read_local()?;
+        let reader = self.store.metadata().read_local()?;
         let (mut links, mut from) = (Vec::new(), None);
         while links.len() < MAX_LINKS {
             let page = tokio::task::block_in_place(|| unused_links(&reader, from, PAGE_SIZE, u64::MAX))?;
@@ -105,7 +105,7 @@ impl GarbageCollection<'_> {
 
     /// Returns the repositories with open uploads, or `None` if a node that may have uploads does not respond.
     async fn repositories_with_uploads(&self) -> Result<Option<BTreeSet<String>>, JobError> {
-        let nodes = state::node::nodes(&self.registry.metadata.read_local()?)?;
+        let nodes = state::node::nodes(&self.store.metadata().read_local()?)?;
         // Edges forward uploads to full nodes.
         let may_have_uploads =
             |node: &NodeRecord| node.kind == NodeKind::Full && node.state != NodeState::Lost;
@@ -119,7 +119,7 @@ impl GarbageCollection<'_> {
         if awaited.is_empty() {
             return Ok(String::new());
         }
-        let nodes = state::node::nodes(&self.registry.metadata.read_local()?)?;
+        let nodes = state::node::nodes(&self.store.metadata().read_local()?)?;
         let nodes: Vec<NodeId> = nodes.into_iter().map(|(id, _)| id).collect();
         let started = tokio::time::Instant::now();
         loop {

@@ -10,11 +10,11 @@ use cluster_core::plan::cache::{LocalCopy, keep_reason};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
-use node_core::adapters::bucket::HomeBucket;
-use node_core::registry::RegistryError;
+use copies::bucket::HomeBucket;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use store::RegistryError;
 
 use crate::storage::bucket_copy::check_object;
 

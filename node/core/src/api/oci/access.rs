@@ -1,9 +1,13 @@
 //! Authenticates and authorizes requests. Rejected ones get a challenge that tells the client how to log in.
 
+use auth::authorizer::AccessResult;
+use auth::token::SERVICE;
+use auth::{AuthError, Identity};
 use axum::http::{HeaderMap, HeaderValue, header};
 use cluster::{ReadError, StateReader};
 use cluster_core::access::{Action, Permission, Verb};
 use cluster_core::state;
+use member::authority::NoAuthority;
 use proto::name::{Reference, RepositoryName, Tag};
 
 use super::error::{Code, OciError, OciResult};
@@ -11,10 +15,6 @@ use super::mirror;
 use super::operation::{MAX_SOURCES, MAX_TAGS_PER_PUSH, Operation, UploadVerb};
 use super::request::{OciRequest, host};
 use crate::api::observe::{Refusal, record_user};
-use crate::auth::authorizer::AccessResult;
-use crate::auth::token::SERVICE;
-use crate::auth::{AuthError, Identity};
-use crate::authority::NoAuthority;
 use crate::http::forwarded::{is_https, recommend_public_url};
 use crate::http::registry_host::RequestOrigin;
 
@@ -31,7 +31,7 @@ pub(super) async fn authorize_again(
     name: &RepositoryName,
     reference: &Reference,
 ) -> OciResult<()> {
-    if request.state.registry.metadata.applied_index() != request.applied_index {
+    if request.state.images.store().metadata().applied_index() != request.applied_index {
         let operation = Operation::ReadManifest(name.clone(), reference.clone());
         Box::pin(decide(request, &operation, true)).await?;
     }
@@ -100,7 +100,7 @@ fn check_access(
         // Everybody with a login gets a catalog, so a stranger could otherwise use up the registry's request quota.
         AccessResult::Allowed if is_foreign_catalog => Ok(()),
         AccessResult::Allowed if !is_counted => {
-            Ok(api.registry.count_request(registry_id, &identity.caller)?)
+            Ok(api.images.store().count_request(registry_id, &identity.caller)?)
         }
         AccessResult::Allowed => Ok(()),
         AccessResult::LoginNeeded if identity.grants.is_none() => Err(challenge(request, operation, None)),
@@ -135,7 +135,7 @@ fn authorize_each_tag(
     identity: &Identity,
 ) -> Result<(AccessResult, Permission), ReadError> {
     let OciRequest { state: api, connection, .. } = request;
-    let reader = api.registry.metadata.read_local()?;
+    let reader = api.images.store().metadata().read_local()?;
     let permission = request.permission(action(operation), operation.repository());
     let authorize = |permission: &Permission| {
         api.authorizer.authorize(&reader, identity, (*connection).into(), permission)

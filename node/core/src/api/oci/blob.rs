@@ -1,5 +1,8 @@
 //! `GET`, `HEAD` and `DELETE /v2/<name>/blobs/<digest>`.
 
+use std::sync::atomic::Ordering;
+
+use auth::AuthMethod;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -11,21 +14,19 @@ use futures::TryFutureExt;
 use proto::digest::Digest;
 use proto::name::RepositoryName;
 use proto::range::{ByteRange, MAX_RANGES, RangeSelection};
-use std::sync::atomic::Ordering;
+use runtime::telemetry::metrics::OperationLabels;
+use store::delete::delete_blob;
+use store::fetch::{first_bytes_overdue, open_blob, open_blob_once};
+use store::{BlobDeletion, OpenBlob};
 
 use super::blob_body::{self, Segment};
 use super::error::{Code, OciError, OciResult};
-use super::image_error;
 use super::reply::BLOB_MEDIA_TYPE;
 use super::request::OciRequest;
 use super::upstream::{self, Forwarded};
-use super::{conditions, reply, upstream_layer};
-use crate::auth::AuthMethod;
+use super::{conditions, image_error, reply, upstream_layer};
 use crate::images::Answer;
 use crate::layers::{self, Failure, Fallbacks, Layer, Open, Purpose};
-use crate::registry::BlobDeletion;
-use crate::registry::OpenBlob;
-use crate::telemetry::metrics::OperationLabels;
 
 pub(super) async fn read(
     request: &OciRequest<'_>,
@@ -56,15 +57,16 @@ async fn answer(
     digest: Digest,
     purpose: Purpose,
 ) -> OciResult {
-    let (registry, actor, head) = (&request.state.registry, request.actor(), request.is_head());
+    let (images, actor, head) = (&request.state.images, request.actor(), request.is_head());
     let failed = |error| image_error::convert(request, &repository.name, error, OciError::no_such_blob);
     let mut open = Open { purpose, route: upstream::first_route(request), streams: true };
     loop {
-        let response = match layers::open(registry, &actor, repository, digest, open).await.map_err(failed)? {
+        let response = match layers::open(images, &actor, repository, digest, open).await.map_err(failed)? {
             Answer::Here(Layer::Stored(copy, record)) => match respond(request, copy, &record, head).await {
                 Err(error) if error.http_status().is_server_error() => {
                     let failure = if error.is_out_of_space() { Failure::NoRoom } else { Failure::NotSent };
-                    let fallbacks = layers::fallbacks(registry, repository, digest, &record, failure)?;
+                    let fallbacks =
+                        layers::fallbacks(images.upstreams(), repository, digest, &record, failure)?;
                     return Box::pin(answer_by(request, fallbacks, digest, error)).await;
                 }
                 result => return result,
@@ -132,7 +134,7 @@ async fn answer_by(
             Ok(response) if !response.status().is_server_error() => return Ok(response),
             Ok(_) => {}
             Err(error) => {
-                let reason = crate::telemetry::log::error_chain(&error);
+                let reason = runtime::telemetry::log::error_chain(&error);
                 tracing::warn!(node.id = %node, %reason, "cannot forward a pull to a node that has the blob");
             }
         }
@@ -199,20 +201,20 @@ async fn open(
     record: &BlobRecord,
     segments: Vec<Segment>,
 ) -> OciResult<Body> {
-    let registry = request.state.registry.clone();
+    let store = request.state.images.store();
     let opened =
         match request.parts.headers.get(header::CACHE_CONTROL).is_some_and(|value| value == "no-store")
             || request.identity.auth_method == AuthMethod::Scanner
         {
-            true => registry.open_blob_once(copy, record).await?,
-            false => registry.open_blob(copy, record).await?,
+            true => open_blob_once(store, copy, record).await?,
+            false => open_blob(store, copy, record).await?,
         };
     if matches!(opened, OpenBlob::Local(_)) {
-        registry.source_bytes.disk.fetch_add(segments.iter().map(Segment::len).sum(), Ordering::Relaxed);
+        store.source_bytes().disk.fetch_add(segments.iter().map(Segment::len).sum(), Ordering::Relaxed);
     }
-    let overdue = registry.first_bytes_overdue(&opened);
+    let overdue = first_bytes_overdue(store, &opened);
     let frames = request.connection.frames.clone();
-    let sending = blob_body::BlobSource { registry, copy: *copy, record: record.clone(), frames };
+    let sending = blob_body::BlobSource { store: store.clone(), copy: *copy, record: record.clone(), frames };
     let mut body = Box::pin(blob_body::body(sending, opened, segments));
     tokio::select! {
         biased;
@@ -253,7 +255,7 @@ fn boundary() -> OciResult<String> {
 }
 
 pub(super) async fn delete(request: &OciRequest<'_>, name: &RepositoryName, digest: Digest) -> OciResult {
-    match request.state.registry.delete_blob(&request.repository(name), digest).await? {
+    match delete_blob(request.state.images.store(), &request.repository(name), digest).await? {
         BlobDeletion::Deleted => Ok(reply::empty(StatusCode::ACCEPTED)),
         BlobDeletion::NotFound => Err(OciError::no_such_blob()),
         BlobDeletion::InUse => {

@@ -13,12 +13,13 @@ use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _
 use peer::exchange::FetchError;
 use proto::digest::Digest;
 use proto::range::{ByteRange, RangeSelection};
+use store::fetch::{fetch_after_error, fetched_bytes, pass_through};
+use store::{OpenBlob, RegistryError, Store};
 
 use super::conditions;
 use super::error::OciResult;
 use super::request::OciRequest;
 use crate::http::file_frames::FileFrames;
-use crate::registry::{OpenBlob, Registry, RegistryError};
 
 /// Maximum size of a frame that is copied into memory, in bytes. HTTP/2 holds one frame for each stream whose reader is
 /// slow.
@@ -58,7 +59,7 @@ pub(super) fn selected_ranges(
 
 /// A blob that is being sent.
 pub(super) struct BlobSource {
-    pub(super) registry: Registry,
+    pub(super) store: Store,
     pub(super) copy: BlobCopy,
     pub(super) record: BlobRecord,
     pub(super) frames: Option<FileFrames>,
@@ -88,7 +89,7 @@ pub(super) async fn body(
         match parts.next().await {
             Ok(bytes) => bytes.map(|bytes| (Ok(bytes), Some(parts))),
             Err(error) => {
-                tracing::error!(reason = %crate::telemetry::log::error_chain(&error), "blob not sent to its end");
+                tracing::error!(reason = %runtime::telemetry::log::error_chain(&error), "blob not sent to its end");
                 Some((Err(error), None))
             }
         }
@@ -130,10 +131,10 @@ impl BodyState {
                 Some(Segment::Text(text)) => return Ok(Some(text)),
                 Some(Segment::Blob(range)) => range,
             };
-            let BlobSource { registry, copy, frames, .. } = &self.sending;
+            let BlobSource { store, copy, frames, .. } = &self.sending;
             self.arriving = Some(match &self.opened {
                 OpenBlob::Fetching(fetch) => {
-                    registry.fetched_bytes(fetch, copy, range.start..range.end).boxed()
+                    fetched_bytes(store, fetch, copy, range.start..range.end).boxed()
                 }
                 OpenBlob::Passing(passing) => passing.bytes(range.start..range.end),
                 OpenBlob::Local(reader) => local_bytes(reader, frames.clone(), range.start..range.end),
@@ -144,21 +145,21 @@ impl BodyState {
 
     /// Continues with other nodes after an error of this node's copy, and the other way round.
     async fn open_other_source(&mut self, error: RegistryError) -> Result<(), RegistryError> {
-        let BlobSource { registry, copy, record, .. } = &self.sending;
+        let BlobSource { store, copy, record, .. } = &self.sending;
         let is_local = matches!(self.opened, OpenBlob::Local(_));
         self.opened = match error {
             RegistryError::Blob(error) if is_local && !self.has_fetch_failed => {
-                OpenBlob::Fetching(registry.fetch_after_error(error, copy, record).await?)
+                OpenBlob::Fetching(fetch_after_error(store, error, copy, record).await?)
             }
             error if is_local => return Err(error),
             // The fetch also ends when a client pushes the same blob here. The whole blob is then on this node.
-            error => match registry.blobs.open_cached(copy).await {
+            error => match store.blobs().open_cached(copy).await {
                 Ok(Some(reader)) => {
                     self.has_fetch_failed = true;
                     OpenBlob::Local(reader)
                 }
                 _ if matches!(error, RegistryError::Fetch(FetchError::Sink(_))) => {
-                    registry.pass_through(copy).await.ok_or(error)?
+                    pass_through(store, copy).await.ok_or(error)?
                 }
                 _ => return Err(error),
             },

@@ -3,6 +3,7 @@
 //! A caller that may list the whole registry sees all names, as with ECR's DescribeRepositories. Every other caller
 //! with a login sees the repositories for which it has that action.
 
+use auth::authorizer::AccessResult;
 use axum::http::StatusCode;
 use cluster::ReadError;
 use cluster_core::access::Action;
@@ -10,17 +11,17 @@ use cluster_core::state::Page;
 use cluster_core::state::repository::NameSearch;
 use proto::name::RepositoryName;
 use serde_json::json;
+use store::pull::repositories;
 
 use super::error::{OciError, OciResult};
 use super::reply;
 use super::request::OciRequest;
-use crate::auth::authorizer::AccessResult;
 
 pub(super) async fn list(request: &OciRequest<'_>) -> OciResult {
     let query = request.query();
     let limit = query.page_size()?;
     let page = if request.check(Action::ListCatalog, None)? == AccessResult::Allowed {
-        request.state.registry.repositories(&request.registry_id, query.get("last"), limit).await?
+        repositories(request.state.images.store(), &request.registry_id, query.get("last"), limit).await?
     } else {
         visible_page(request, query.get("last"), limit).await?
     };
@@ -38,10 +39,10 @@ async fn visible_page(
     limit: usize,
 ) -> OciResult<Page<RepositoryName>> {
     let OciRequest { state: api, registry_id, identity, connection, .. } = request;
-    let reader = api.registry.state_for_names().await?;
-    let (caller, all) =
-        ((identity, (*connection).into()), NameSearch { prefix: "", substring: "", after, limit });
-    let search = || api.authorizer.visible_repositories(&reader, caller, registry_id, all);
+    let reader = api.images.store().state_for_names().await?;
+    let all = NameSearch { prefix: "", substring: "", after, limit };
+    let search =
+        || api.authorizer.visible_repositories(&reader, identity, (*connection).into(), registry_id, all);
     tokio::task::block_in_place(search).map_err(ReadError::from)?.ok_or_else(|| {
         OciError::unavailable(
             "the search for the repositories that you may see took too long: try again, or ask for the action \

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use auth::Download;
+use auth::authorizer::AccessResult;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use cluster::ReadError;
@@ -10,8 +12,6 @@ use cluster_core::access::{Action, Permission, Resource};
 use super::error::{Code, OciError};
 use super::request::{OciRequest, OciState};
 use super::{blob, metering, reply};
-use crate::auth::Download;
-use crate::auth::authorizer::AccessResult;
 
 /// Serves a layer to any client that has its URL.
 pub(super) async fn serve_layer(
@@ -28,7 +28,7 @@ pub(super) async fn serve_layer(
             let permission =
                 Permission::for_action(Action::ReadBlob, Resource::Repository(repository.clone()));
             let result = api.authorizer.authorize(
-                &api.registry.metadata.read_local()?,
+                &api.images.store().metadata().read_local()?,
                 &identity,
                 client,
                 &permission,

@@ -5,19 +5,20 @@
 
 use std::time::Duration;
 
+use auth::authorizer::AccessResult;
 use axum::body::Body;
 use axum::http::HeaderName;
 use axum::response::IntoResponse;
 use cluster_core::access::Action;
+use member::authority::edge::{CutOff, Edge, ReadConsistency, RequestKind};
 use proto::identity::NodeId;
 use proto::name::Reference;
+use store::outbox::lookup::{is_blob_local_only, queued_push};
 
 use super::error::{OciError, OciResult};
 use super::operation::Operation;
 use super::request::OciRequest;
 use super::{outbox, reply};
-use crate::auth::authorizer::AccessResult;
-use crate::authority::edge::{CutOff, Edge, ReadConsistency, RequestKind};
 
 /// Response header: the response reflects all log entries up to this index.
 const INDEX_HEADER: HeaderName = HeaderName::from_static("shoal-index");
@@ -34,7 +35,7 @@ pub(super) async fn wait_for_index(request: &OciRequest<'_>) -> OciResult<()> {
     let is_number = (1..=MAX_DIGITS).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
     let message = "Shoal-Min-Index must be a number from a Shoal-Index header";
     let index = text.parse().ok().filter(|_| is_number).ok_or_else(|| OciError::bad_request(message))?;
-    let reached = request.state.registry.metadata.wait_for_index(index, APPLY_TIMEOUT).await;
+    let reached = request.state.images.store().metadata().wait_for_index(index, APPLY_TIMEOUT).await;
     reached.map_err(|_| OciError::unavailable("this node has not applied the entry of Shoal-Min-Index yet"))
 }
 
@@ -96,13 +97,13 @@ async fn check_consistency(
 
 /// Whether `operation` reads content that only this site has.
 fn is_local_only(request: &OciRequest<'_>, operation: &Operation) -> OciResult<bool> {
-    let registry = &request.state.registry;
+    let store = request.state.images.store();
     Ok(match operation {
         Operation::ReadManifest(name, reference) => {
-            registry.queued_push(&request.repository(name), reference)?.is_some()
+            queued_push(store, &request.repository(name), reference)?.is_some()
         }
         Operation::ReadBlob { repository, digest, .. } => {
-            registry.is_blob_local_only(&request.repository(repository), digest)?
+            is_blob_local_only(store, &request.repository(repository), digest)?
         }
         _ => false,
     })
@@ -134,7 +135,7 @@ fn node_for_change(request: &OciRequest<'_>, operation: &Operation) -> OciResult
     if is_upload || !is_change {
         return Ok(None);
     }
-    request.state.registry.metadata.gateway().map(Some).ok_or_else(|| CutOff.into())
+    request.state.images.store().metadata().gateway().map(Some).ok_or_else(|| CutOff.into())
 }
 
 /// Forwards the request to `leader`.
@@ -163,7 +164,7 @@ pub(super) fn add_consistency_headers(
         if consistency == ReadConsistency::LocalOnly {
             reply::warn(&mut response, "stored at this site only");
         }
-        let index = request.state.registry.metadata.applied_index();
+        let index = request.state.images.store().metadata().applied_index();
         reply::append_header(&mut response, INDEX_HEADER, &index.to_string());
     }
     Ok(response)
@@ -177,8 +178,9 @@ impl From<CutOff> for OciError {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use axum::http::Method;
+
+    use super::*;
 
     #[test]
     fn operations_are_told_apart_by_what_can_be_old() {

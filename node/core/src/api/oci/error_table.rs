@@ -5,12 +5,12 @@ use blobs::BlobError;
 use cluster::{ProposeError, ReadError};
 use peer::exchange::FetchError;
 use proto::manifest::ManifestError;
+use runtime::telemetry::log::error_chain;
+use store::RegistryError;
 
 use super::error::{Code, OciError};
 use super::operation::OperationError;
-use crate::adapters::request_forwarder::ForwardError;
-use crate::registry::RegistryError;
-use crate::telemetry::log::error_chain;
+use crate::forwarder::ForwardError;
 
 impl From<OperationError> for OciError {
     fn from(reason: OperationError) -> Self {

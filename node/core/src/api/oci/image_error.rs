@@ -3,21 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::auth::actor::IMPORT_ACTION;
+use auth::Identity;
+use auth::actor::{AccessError, IMPORT_ACTION};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cluster_core::access::{Permission, Resource};
+use gates::gate::GateDecision;
 use outgoing::{OutgoingError, RemoteError};
 use proto::name::RepositoryName;
+use upstream::{Pause, PauseReason, UpstreamError};
 
 use super::error::{Code, OciError};
 use super::reply;
 use super::request::OciRequest;
-use crate::auth::Identity;
-use crate::auth::actor::AccessError;
 use crate::images::{self, ImageError};
-use crate::registry::gate::GateDecision;
-use crate::registry::upstream::{Pause, PauseReason, UpstreamError};
 
 /// Warns of an image that is served although it does not pass, in a header that clients print (RFC 9111 §5.5).
 pub(super) fn warn(response: &mut Response, decision: &GateDecision) {
@@ -32,9 +31,9 @@ pub(super) fn convert(
     error: ImageError,
     missing: fn() -> OciError,
 ) -> OciError {
-    let (registry, repository) = (&request.state.registry, request.repository(name));
+    let (store, repository) = (request.state.images.store(), request.repository(name));
     if request.is_head()
-        && images::counts_as_missing(registry, &request.actor(), &repository, &error).unwrap_or(false)
+        && images::counts_as_missing(store, &request.actor(), &repository, &error).unwrap_or(false)
     {
         return missing();
     }
@@ -74,7 +73,7 @@ pub(super) fn client_error(error: &Arc<UpstreamError>) -> OciError {
     if error.is_outage() {
         return response.routine();
     }
-    tracing::info!(reason = %crate::telemetry::log::error_chain(error), "cannot fetch from upstream");
+    tracing::info!(reason = %runtime::telemetry::log::error_chain(error), "cannot fetch from upstream");
     response
 }
 

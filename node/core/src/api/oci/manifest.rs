@@ -1,12 +1,7 @@
 //! `GET`, `HEAD`, `PUT` and `DELETE /v2/<name>/manifests/<reference>`.
 
-use super::image_error;
-use super::request::host;
-use super::upstream::Forwarded;
-use crate::images::{self, Pull, Purpose};
-use crate::images::{Answer, Deletion, ImageError, Read, ReadImage};
-use crate::registry::upstream::Freshness;
-use crate::registry::{PutSource, RegistryError};
+use ::upstream::Freshness;
+use auth::AuthMethod;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -17,17 +12,19 @@ use proto::image_manifests::{FIRST_PUSHED_HEADER, is_own_tag};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
+use runtime::telemetry::metrics::OperationLabels;
 use serde_json::json;
+use store::cache_rule::is_excluded_from_cache;
+use store::delete::wait_until_applied;
+use store::{FoundManifest, ManifestPut, ManifestRefusal, PutSource, RegistryError};
 
 use super::error::{Code, OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::MAX_TAGS_PER_PUSH;
-use super::request::{OciRequest, OciState};
-use super::upstream;
-use super::{access, conditions, reply};
-use crate::auth::AuthMethod;
-use crate::registry::{FoundManifest, ManifestPut, ManifestRefusal};
-use crate::telemetry::metrics::OperationLabels;
+use super::request::{OciRequest, OciState, host};
+use super::upstream::Forwarded;
+use super::{access, conditions, image_error, reply, upstream};
+use crate::images::{self, Answer, Deletion, ImageError, Pull, Purpose, Read, ReadImage};
 
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
@@ -42,10 +39,10 @@ pub(super) async fn read(
     name: &RepositoryName,
     reference: &Reference,
 ) -> OciResult {
-    let (registry, repository, actor) = (&request.state.registry, request.repository(name), request.actor());
+    let (images, repository, actor) = (&request.state.images, request.repository(name), request.actor());
     let failed = |error| match error {
         ImageError::NotFound
-            if !request.is_head() && registry.is_excluded_from_cache(&repository).unwrap_or(false) =>
+            if !request.is_head() && is_excluded_from_cache(images.store(), &repository).unwrap_or(false) =>
         {
             let message =
                 "no such manifest here, and the cache excludes this repository: see `shoal cache list`";
@@ -59,9 +56,9 @@ pub(super) async fn read(
         wants_newest: upstream::wants_newest(request),
         route: upstream::first_route(request),
     };
-    let pull = Pull { registry, actor: &actor, repository: &repository, reference, purpose: read.purpose };
+    let pull = Pull { images, actor: &actor, repository: &repository, reference, purpose: read.purpose };
     let ReadImage { manifest, content, freshness, violation, is_new } = loop {
-        let answer = images::read(registry, &actor, &repository, reference, read).await;
+        let answer = images::read(images, &actor, &repository, reference, read).await;
         access::authorize_again(request, name, reference).await?;
         let forward = match answer.map_err(failed)? {
             Answer::Here(image) => break image,
@@ -169,13 +166,15 @@ pub(super) async fn put(
     let (subject, warnings) = (manifest.subject, manifest.warnings.clone());
     let (content, by) = (content.to_vec(), request.author());
     let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
-    let (registry, repository) = (&request.state.registry, request.repository(name));
-    let completed = images::complete_for_push(registry, &request.actor(), &repository, &put).await;
+    let (upstreams, repository) = (request.state.images.upstreams(), request.repository(name));
+    let completed = images::complete_for_push(upstreams, &request.actor(), &repository, &put).await;
     let _leases =
         completed.map_err(|error| image_error::convert(request, name, error, OciError::no_such_manifest))?;
     let may_be_sparse = put.manifest.kind.is_index() && tags.iter().any(|tag| is_own_tag(tag, &digest));
     let source = PutSource::Oci { host: host(request.parts)?, first_pushed_ms: first_pushed_ms(request)? };
-    images::put(registry, &repository, put, source).await?.map_err(|refusal| refusal_error(name, refusal))?;
+    images::put(upstreams, &repository, put, source)
+        .await?
+        .map_err(|refusal| refusal_error(name, refusal))?;
 
     let mut response = reply::created(&format!("/v2/{name}/manifests/{digest}"), &digest);
     if let Some(subject) = subject {
@@ -187,7 +186,9 @@ pub(super) async fn put(
         reply::append_header(&mut response, OCI_TAG, &list.join(", "));
     }
     warnings.iter().for_each(|warning| reply::warn(&mut response, warning));
-    if may_be_sparse && let Some(warning) = images::sparse_warning(registry, &repository, &digest).await {
+    if may_be_sparse
+        && let Some(warning) = images::sparse_warning(upstreams.store(), &repository, &digest).await
+    {
         reply::warn(&mut response, warning);
     }
     Ok(response)
@@ -266,12 +267,12 @@ pub(super) async fn delete(
     reference: Reference,
 ) -> OciResult {
     let (repository, by) = (request.repository(name), request.author());
-    let registry = &request.state.registry;
+    let store = request.state.images.store();
     let (deletion, is_by_digest) = match reference {
         Reference::Tag(tag) => (Deletion::Tag(tag), false),
         Reference::Digest(digest) => (Deletion::Manifest(ImageIdentifier::Digest(digest)), true),
     };
-    match images::delete(registry, &repository, deletion, &by).await? {
+    match images::delete(store, &repository, deletion, &by).await? {
         Ok(_) => {}
         Err(ImageRefusal::NotFound) => return Err(OciError::no_such_manifest()),
         Err(ImageRefusal::Protected) => return Err(RegistryError::Protected.into()),
@@ -283,7 +284,7 @@ pub(super) async fn delete(
     // Reads by digest may use an outdated state, so this deletion must reach all nodes before the response. Reads by tag
     // never do.
     if is_by_digest {
-        registry.wait_until_applied().await;
+        wait_until_applied(store).await;
     }
     Ok(reply::empty(StatusCode::ACCEPTED))
 }

@@ -39,7 +39,7 @@ pub(super) fn count(
     let is_near = is_private(connection.remote.ip());
     let (near_bytes, far_bytes) = if is_near { (bytes, 0) } else { (0, bytes) };
     let traffic = Traffic { requests: 1, pulls: is_pull.into(), near_bytes, far_bytes };
-    api.registry.meter.record(Some(repository), traffic);
+    api.images.store().meter().record(Some(repository), traffic);
 }
 
 /// Whether the address belongs to a private network (RFC 1918, 3927, 4193, 6598).

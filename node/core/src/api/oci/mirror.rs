@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use auth::{AuthError, Identity};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::Response;
@@ -11,15 +12,15 @@ use peer::LogThrottle;
 use proto::name::RepositoryName;
 use proto::upstream::{CACHED_IMAGES_ONLY, UNKNOWN_MIRROR_HOST};
 use tokio::time::Instant;
+use upstream::mirror::mirror_target;
+use upstream::{MirrorTarget, upstream_of};
 
 use super::error::{Code, OciError, OciResult};
 use super::operation::Operation;
 use super::query::Query;
 use super::reply;
 use super::request::{OciRequest, OciState};
-use crate::auth::{AuthError, Identity};
 use crate::images;
-use crate::registry::upstream::MirrorTarget;
 
 /// Parameter of the token endpoint that marks a login for an image of another registry.
 pub(super) const TOKEN_PARAMETER: &str = "mirror";
@@ -35,7 +36,7 @@ pub(super) fn resolve_mirror(
     let query = Query::parse(request.parts.uri.query());
     let upstream = query.get("ns").filter(|_| request.parts.method.is_safe()).zip(operation.repository());
     let Some((host, name)) = upstream else { return Ok((operation, None)) };
-    let message = match request.state.registry.mirror_target(&request.registry_id, host, name)? {
+    let message = match mirror_target(request.state.images.store(), &request.registry_id, host, name)? {
         MirrorTarget::Cached(name) => {
             request.is_for_other_registry = true;
             return Ok((operation.with_repository(name), None));
@@ -77,7 +78,7 @@ pub(super) fn warn_if_cached_only(request: &OciRequest<'_>, name: &RepositoryNam
 /// If the state cannot be read, the request fails for that reason, and is no refusal.
 fn may_fetch(request: &OciRequest<'_>, name: &RepositoryName) -> bool {
     let repository = request.repository(name);
-    let Ok(Some(upstream)) = request.state.registry.upstream_of(&repository) else { return true };
+    let Ok(Some(upstream)) = upstream_of(request.state.images.store(), &repository) else { return true };
     images::may_fetch(&request.actor(), &repository, &upstream).unwrap_or(true)
 }
 
@@ -90,9 +91,9 @@ fn count_refusal(request: &OciRequest<'_>) {
             "denied a pull as a mirror, so containerd goes to the other registry itself: `shoal edge containerd verify` \
              on that machine tells whether it lacks a login or a permission"
         );
-        let OciState { registry, forwarder, .. } = request.state;
+        let OciState { images, forwarder, .. } = request.state;
         if let (Some(_), Some(forwarder), Some(leader)) =
-            (&registry.edge, forwarder, registry.metadata.gateway())
+            (&images.store().edge(), forwarder, images.store().metadata().gateway())
         {
             forwarder.notify(leader, REFUSAL_PATH);
         }

@@ -121,7 +121,7 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
     request.identity = identity.inspect_err(|error| mirror::note_refusal(request, None, error))?;
     let request = &*request;
     edge::wait_for_index(request).await?;
-    let route = match &api.registry.edge {
+    let route = match api.images.store().edge() {
         Some(edge) => Box::pin(edge::route(request, edge, &operation, body)).await?,
         None => EdgeRoute::here(body),
     };

@@ -1,20 +1,22 @@
 //! Mounts: links a blob of another repository without uploading it.
 
+use auth::authorizer::AccessResult;
 use cluster::ReadError;
 use cluster_core::access::Action;
 use proto::digest::Digest;
 use proto::name::RepositoryName;
+use store::RegistryError;
+use store::account_setting::AccountSettings;
+use store::mount::mount_blob;
+use store::pull::repositories_with_blob;
 
 use super::access::mount_challenge;
 use super::error::OciResult;
 use super::operation::MAX_SOURCES;
 use super::query::Query;
 use super::request::OciRequest;
-use crate::auth::authorizer::AccessResult;
 use crate::images::ImageError;
 use crate::layers;
-use crate::registry::RegistryError;
-use crate::registry::account_setting::AccountSettings;
 
 /// Mounts the blob if the caller may read it in one of the sources. Returns whether it was mounted.
 pub(super) async fn mount(
@@ -24,13 +26,13 @@ pub(super) async fn mount(
     query: &Query<'_>,
 ) -> OciResult<bool> {
     let api = request.state;
-    let settings = AccountSettings::read(&api.registry.metadata.read_local()?, &request.registry_id);
+    let settings = AccountSettings::read(&api.images.store().metadata().read_local()?, &request.registry_id);
     if !settings.map_err(ReadError::from)?.mounts_blobs {
         return Ok(false);
     }
     let named: Vec<&str> = query.all("from").take(MAX_SOURCES).collect();
     let sources: Vec<RepositoryName> = if named.is_empty() {
-        api.registry.repositories_with_blob(&request.registry_id, &digest, MAX_SOURCES).await?
+        repositories_with_blob(api.images.store(), &request.registry_id, &digest, MAX_SOURCES).await?
     } else {
         // Invalid names and repositories that the caller may not read are skipped. The client then gets an upload
         // session.
@@ -41,7 +43,7 @@ pub(super) async fn mount(
         match request.check(Action::ReadBlob, Some(&from))? {
             AccessResult::Allowed => {
                 // A blob that the source's gate refuses must not become readable here.
-                match layers::admit(&request.state.registry, &request.repository(&from), &digest).await {
+                match layers::admit(request.state.images.gates(), &request.repository(&from), &digest).await {
                     Err(ImageError::Recalled(recalled)) => {
                         return Err(RegistryError::Recalled(recalled).into());
                     }
@@ -54,5 +56,5 @@ pub(super) async fn mount(
             _ => {}
         }
     }
-    Ok(api.registry.mount_blob(&request.repository(name), digest, allowed, &request.author()).await?)
+    Ok(mount_blob(api.images.store(), &request.repository(name), digest, allowed, &request.author()).await?)
 }

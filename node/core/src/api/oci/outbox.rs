@@ -7,15 +7,16 @@ use axum::http::header;
 use cluster::ReadError;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use member::authority::edge::ReadConsistency;
 use proto::image_manifests::entries;
 use proto::manifest::Manifest;
+use store::outbox::OutboxError;
+use store::outbox::lookup::is_blob_local_only;
 
 use super::error::{OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::Operation;
 use super::request::OciRequest;
-use crate::authority::edge::ReadConsistency;
-use crate::registry::outbox::OutboxError;
 
 /// Lets a push that began while this edge was cut off continue here after the edge has reconnected. This concerns
 /// uploads whose bytes are here, and manifests that need blobs of such uploads.
@@ -25,12 +26,12 @@ pub(super) async fn continue_local_push(
     consistency: ReadConsistency,
     body: Body,
 ) -> OciResult<(ReadConsistency, Body)> {
-    let registry = &request.state.registry;
-    let Some(outbox) = registry.outbox.as_ref().filter(|_| consistency == ReadConsistency::Current) else {
+    let store = request.state.images.store();
+    let Some(outbox) = store.outbox().filter(|_| consistency == ReadConsistency::Current) else {
         return Ok((consistency, body));
     };
     match operation {
-        Operation::Upload { id: Some(id), .. } if id.node() == registry.copies.own_receipt().node => {
+        Operation::Upload { id: Some(id), .. } if id.node() == store.copies().own_receipt().node => {
             Ok((ReadConsistency::LocalOnly, body))
         }
         Operation::PutManifest(name, _) if outbox.has_blobs_of(&request.repository(name)) => {
@@ -48,7 +49,7 @@ pub(super) async fn continue_local_push(
             let blobs = tokio::task::spawn_blocking(parse).await;
             let repository = request.repository(name);
             for blob in blobs.map_err(|_| OciError::unavailable("the node is shutting down"))? {
-                if registry.is_blob_local_only(&repository, &blob)? {
+                if is_blob_local_only(store, &repository, &blob)? {
                     return Ok((ReadConsistency::LocalOnly, content.into()));
                 }
             }
@@ -60,9 +61,9 @@ pub(super) async fn continue_local_push(
 
 /// Refuses a push if this edge is limited to other repositories: it then lacks the state to check the push.
 pub(super) fn check_known(request: &OciRequest<'_>, repository: Option<&RepositoryId>) -> OciResult<()> {
-    let registry = &request.state.registry;
-    let reader = registry.metadata.read_local()?;
-    let own = state::node::node(&reader, registry.copies.own_receipt().node).map_err(ReadError::from)?;
+    let store = request.state.images.store();
+    let reader = store.metadata().read_local()?;
+    let own = state::node::node(&reader, store.copies().own_receipt().node).map_err(ReadError::from)?;
     let is_known =
         repository.is_none_or(|repository| own.as_ref().is_none_or(|own| own.may_access(repository)));
     let message = "this site is cut off from the cluster and has no data of this repository";
@@ -78,7 +79,7 @@ impl From<OutboxError> for OciError {
             OutboxError::DiskFull => Self::out_of_space(),
             OutboxError::Read(error) => error.into(),
             OutboxError::Io(_) => {
-                tracing::error!(reason = %crate::telemetry::log::error_chain(&error), "outbox failed");
+                tracing::error!(reason = %runtime::telemetry::log::error_chain(&error), "outbox failed");
                 Self::unavailable("this site cannot store pushes at the moment")
             }
         }

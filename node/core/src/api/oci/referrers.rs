@@ -1,20 +1,18 @@
 //! `GET /v2/<name>/referrers/<digest>`: lists the manifests that refer to another one.
 
+use ::upstream::Freshness;
 use axum::http::{HeaderName, StatusCode};
 use proto::digest::Digest;
 use proto::manifest::OCI_INDEX;
 use proto::name::RepositoryName;
 use serde_json::{Value, json};
+use store::ReferrerRow;
 
 use super::error::{Code, OciError, OciResult};
-use super::image_error;
 use super::request::OciRequest;
 use super::upstream::{self, Forwarded};
+use super::{image_error, reply};
 use crate::images::{self, Answer, ReferrerList, ReferrerQuery};
-use crate::registry::upstream::Freshness;
-
-use super::reply;
-use crate::registry::ReferrerRow;
 
 pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subject: &Digest) -> OciResult {
     let query = request.query();
@@ -24,7 +22,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
     let last = query.get("last").map(str::parse::<Digest>).transpose();
     let last = last.map_err(|_| OciError::new(Code::DigestInvalid, "last must be a digest"))?;
     let repository = request.repository(name);
-    let registry = &request.state.registry;
+    let upstreams = request.state.images.upstreams();
     let (actor, failed) =
         (request.actor(), |error| image_error::convert(request, name, error, OciError::no_such_manifest));
     let mut query = ReferrerQuery {
@@ -36,7 +34,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
     };
     let ReferrerList { rows, next: more, freshness } = loop {
         let forward =
-            match images::referrers(registry, &actor, &repository, query.clone()).await.map_err(failed)? {
+            match images::referrers(upstreams, &actor, &repository, query.clone()).await.map_err(failed)? {
                 Answer::Here(list) => break list,
                 Answer::Forward(forward) => forward,
             };

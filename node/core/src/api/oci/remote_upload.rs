@@ -10,6 +10,7 @@ use bytes::Bytes;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::NodeId;
 use proto::name::RepositoryName;
+use store::upload_nodes::upload_nodes;
 
 use super::error::{OciError, OciResult};
 use super::request::OciRequest;
@@ -37,10 +38,10 @@ impl RemoteUpload {
         for field in [header::CONTENT_LENGTH, header::CONTENT_TYPE, header::CONTENT_RANGE, header::EXPECT] {
             parts.headers.remove(field);
         }
-        let (registry, forwarder) = (&request.state.registry, request.state.forwarder.as_ref());
+        let (store, forwarder) = (request.state.images.store(), request.state.forwarder.as_ref());
         let (connection, body, size) = (request.connection, Bytes::new(), length.unwrap_or(0));
         let started =
-            upload_target::start_elsewhere(registry, forwarder, &parts, connection, body, size).await?;
+            upload_target::start_elsewhere(store, forwarder, &parts, connection, body, size).await?;
         Ok(started.map(|(node, started)| Self { node, started }))
     }
 
@@ -63,7 +64,7 @@ impl RemoteUpload {
 /// Returns the error of an upload that does not fit on this node's disk. If there are other nodes, cancels the upload,
 /// so that the client begins a new one, which another node takes.
 pub(super) fn out_of_space(request: &OciRequest<'_>, upload: &Upload) -> OciError {
-    if request.state.registry.upload_nodes().is_empty() {
+    if upload_nodes(request.state.images.store()).is_empty() {
         return OciError::out_of_space();
     }
     upload.cancel();

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use auth::{AuthMethod, Identity};
 use axum::body::{Body, HttpBody as _};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
@@ -13,12 +14,12 @@ use cluster::ReadError;
 use cluster_core::access::{Action, Permission};
 use proto::import::IMPORT_HEADER;
 use proto::name::{Reference, RepositoryName};
+use upstream::upstream_of;
 
 use super::error::{OciError, OciResult};
 use super::request::{OciRequest, OciState};
 use super::response_cache::KeptResponse;
 use super::{edge, manifest, metering};
-use crate::auth::{AuthMethod, Identity};
 use crate::http::registry_host::request_host;
 use crate::http::server::RequestContext;
 use crate::images::EarlierRead;
@@ -36,7 +37,7 @@ fn key(api: &OciState, parts: &Parts) -> Option<Vec<u8>> {
     let is_plain = matches!(*method, Method::GET | Method::HEAD)
         && uri.path().contains("/manifests/")
         && uri.query().is_none()
-        && EarlierRead::is_repeatable_at(&api.registry)
+        && EarlierRead::is_repeatable_at(api.images.store())
         && api.forwarder.is_some()
         && login.is_none_or(|login| login.starts_with(b"Bearer "))
         && logins.next().is_none()
@@ -53,7 +54,7 @@ fn key(api: &OciState, parts: &Parts) -> Option<Vec<u8>> {
 
 pub(super) fn find(api: &OciState, parts: &Parts) -> Option<Arc<KeptResponse>> {
     let key = key(api, parts)?;
-    api.repeated_reads.0.get(api.registry.metadata.applied_index(), &key)?
+    api.repeated_reads.0.get(api.images.store().metadata().applied_index(), &key)?
 }
 
 impl KeptResponse {
@@ -62,7 +63,7 @@ impl KeptResponse {
         let Some(connection) = parts.extensions.get::<RequestContext>() else { return Ok(None) };
         let actor = api.actor(self.identity.clone(), connection);
         if api.authenticator.check_again(&self.identity).await.is_err()
-            || !self.read.repeat(&api.registry, &actor).await?
+            || !self.read.repeat(&api.images, &actor).await?
         {
             return Ok(None);
         }
@@ -95,11 +96,11 @@ pub(super) async fn keep(
         cache.insert(*index, key, None, 0);
         return Ok(response);
     }
-    let (repository, metadata) = (request.repository(name), &api.registry.metadata);
+    let (repository, metadata) = (request.repository(name), api.images.store().metadata());
     let tag = if let Reference::Tag(tag) = &reference { Some(tag.clone()) } else { None };
     let permission = request.permission(Action::ReadManifest, Some(name));
     let permission = tag.into_iter().fold(permission, Permission::with_tag);
-    let is_lasting = api.registry.upstream_of(&repository)?.is_none()
+    let is_lasting = upstream_of(api.images.store(), &repository)?.is_none()
         && api
             .authorizer
             .always_allows(&metadata.read_local()?, identity, &permission)

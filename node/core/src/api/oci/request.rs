@@ -1,8 +1,10 @@
 //! A request of the OCI API with its caller and registry, and the state that all handlers share.
 
-use crate::auth::actor::Actor;
 use std::sync::Arc;
 
+use auth::actor::Actor;
+use auth::authorizer::{AccessResult, Authorizer};
+use auth::{Authenticator, Identity};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use cluster::ReadError;
@@ -12,23 +14,21 @@ use cluster_core::key::RepositoryId;
 use proto::identity::RegistryId;
 use proto::import::IMPORT_HEADER;
 use proto::name::RepositoryName;
+use runtime::telemetry::metrics::RequestMetrics;
+use upstream::import_mark;
 
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
 use super::response_cache::RepeatedReads;
-use crate::adapters::request_forwarder::RequestForwarder;
 use crate::api::observe::Refusal;
-use crate::auth::authorizer::{AccessResult, Authorizer};
-use crate::auth::{Authenticator, Identity};
+use crate::forwarder::RequestForwarder;
 use crate::http::registry_host::{Hosts, request_host};
 use crate::http::server::RequestContext;
-use crate::registry::Registry;
-use crate::registry::upstream::import_mark;
-use crate::telemetry::metrics::RequestMetrics;
+use crate::images::Images;
 
 /// State that all handlers share.
 pub struct OciState {
-    pub registry: Registry,
+    pub images: Images,
     pub authenticator: Arc<Authenticator>,
     pub authorizer: Arc<Authorizer>,
     /// Settings of the operator that decisions depend on, besides policies.
@@ -43,7 +43,12 @@ pub struct OciState {
 
 impl OciState {
     pub(super) fn actor(&self, identity: Identity, connection: &RequestContext) -> Actor {
-        Actor::new(identity, connection.into(), self.authorizer.clone(), self.registry.metadata.clone())
+        Actor::new(
+            identity,
+            connection.into(),
+            self.authorizer.clone(),
+            self.images.store().metadata().clone(),
+        )
     }
 }
 
@@ -70,14 +75,14 @@ impl<'a> OciRequest<'a> {
         })?;
         // Otherwise an import would wait for its own fetch, and find everything copied.
         if let Some(mark) = parts.headers.get(IMPORT_HEADER)
-            && *mark == import_mark(&api.registry.metadata.read_local()?)?
+            && *mark == import_mark(&api.images.store().metadata().read_local()?)?
         {
             let error = OciError::new(Code::Denied, "a registry cannot import from itself");
             return Err(error.status(StatusCode::LOOP_DETECTED));
         }
         let named = api.hosts.registry(host(parts)?);
         let registry_id = named.unwrap_or_else(|| api.access_settings.default_registry.clone());
-        let applied_index = api.registry.metadata.applied_index();
+        let applied_index = api.images.store().metadata().applied_index();
         let identity = Identity::ANONYMOUS;
         Ok(Self {
             state: api,
@@ -126,7 +131,7 @@ impl OciRequest<'_> {
         action: Action,
         name: Option<&RepositoryName>,
     ) -> OciResult<AccessResult> {
-        let reader = self.state.registry.metadata.read_local()?;
+        let reader = self.state.images.store().metadata().read_local()?;
         let permission = self.permission(action, name);
         let result = self.state.authorizer.check(&reader, identity, self.connection.into(), &permission);
         Ok(result.map_err(ReadError::from)?)
@@ -134,7 +139,7 @@ impl OciRequest<'_> {
 
     /// Returns the error for a caller without `permission`. `attempt` completes "may not …".
     pub(super) fn denied(&self, identity: &Identity, permission: &Permission, attempt: &str) -> OciError {
-        let denial = self.state.registry.metadata.read_local().and_then(|reader| {
+        let denial = self.state.images.store().metadata().read_local().and_then(|reader| {
             Ok(self.state.authorizer.denial(&reader, identity, self.connection.into(), permission)?)
         });
         match denial {

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use auth::Identity;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::auth::Identity;
 use crate::images::EarlierRead;
 
 /// Memory for all entries, in bytes. A full cache is emptied.

@@ -1,5 +1,6 @@
 //! The requests to `/token` that return a sign-in token: for a provider token, or for the code of `shoal login`.
 
+use auth::{Identity, Secret};
 use proto::oidc::ID_TOKEN_TYPE;
 use serde_json::json;
 
@@ -8,7 +9,6 @@ use super::query::Query;
 use super::request::OciRequest;
 use super::token_reply::{not_issued, refuse, token_response};
 use crate::api::observe::record_user;
-use crate::auth::{Identity, Secret};
 
 /// Type of a token that is only said to be a JWT (RFC 8693 §3).
 const JWT_TYPE: &str = "urn:ietf:params:oauth:token-type:jwt";

@@ -1,28 +1,28 @@
 //! `GET /v2/<name>/tags/list`.
 
 use axum::http::StatusCode;
+use member::authority::edge::CutOff;
 use proto::name::{RepositoryName, Tag};
 use serde_json::json;
+use upstream::{Freshness, LIST_TIMEOUT, upstream_of};
 
 use super::error::{Code, OciError, OciResult};
 use super::image_error::{self, client_error};
 use super::reply;
 use super::request::OciRequest;
 use super::upstream::{FORWARD_MARGIN, first_route, forward_to, wants_newest};
-use crate::authority::edge::CutOff;
 use crate::images::{self, Fetcher, ImageError};
-use crate::registry::upstream::{Freshness, LIST_TIMEOUT};
 
 pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult {
     let query = request.query();
     let limit = query.page_size()?;
-    let (registry, repository, after) =
-        (&request.state.registry, request.repository(name), query.get("last"));
+    let (upstreams, repository, after) =
+        (request.state.images.upstreams(), request.repository(name), query.get("last"));
     let own = |freshness| {
-        let listed = registry.tags(&repository, after, limit);
+        let listed = store::pull::tags(upstreams.store(), &repository, after, limit);
         async move { Ok::<_, OciError>(listed.await?.map(|page| (page, freshness))) }
     };
-    let found = match registry.upstream_of(&repository)? {
+    let found = match upstream_of(upstreams.store(), &repository)? {
         // A caller that may only pull what is cached gets the cached tags.
         Some(upstream)
             if images::may_fetch(&request.actor(), &repository, &upstream).map_err(|error| {
@@ -30,7 +30,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
             })? =>
         {
             let forwarded = async {
-                match images::fetcher(registry, &repository, first_route(request))? {
+                match images::fetcher(upstreams.store(), &repository, first_route(request))? {
                     Fetcher::Other(node) => {
                         Ok::<_, ImageError>(forward_to(request, node, request.parts).await?)
                     }
@@ -41,9 +41,10 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
             match tokio::time::timeout(LIST_TIMEOUT + FORWARD_MARGIN, forwarded).await {
                 Ok(Ok(Some(response))) => return Ok(response),
                 Ok(Ok(None)) => {
-                    let (page, newest) = ((after, limit), wants_newest(request));
+                    let newest = wants_newest(request);
                     let listed =
-                        registry.upstreams.tags(registry, &repository, &upstream, page, newest).await;
+                        upstream::tag_list::tags(upstreams, &repository, &upstream, after, limit, newest)
+                            .await;
                     listed.map_err(|error| client_error(&error))?
                 }
                 Ok(Err(_)) | Err(_) => {

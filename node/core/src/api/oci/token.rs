@@ -3,12 +3,18 @@
 use std::cell::Cell;
 use std::time::SystemTime;
 
+use auth::authorizer::AccessResult;
+use auth::login::Login;
+use auth::scope::Grant;
+use auth::token::ACCESS_SECONDS;
+use auth::{AuthError, AuthMethod, Identity, Secret, login, parse_basic};
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::Response;
 use cluster::{ReadError, StateReader};
 use cluster_core::access::{Action, Caller, Verb};
+use member::authority::NoAuthority;
 use proto::name::RepositoryName;
 use proto::oidc::TOKEN_EXCHANGE;
 use serde_json::json;
@@ -19,12 +25,6 @@ use super::request::{OciRequest, OciState};
 use super::token_reply::{not_issued, refuse, token_response};
 use super::{mirror, sign_in};
 use crate::api::body::read_all;
-use crate::auth::authorizer::AccessResult;
-use crate::auth::login::{self, Login};
-use crate::auth::scope::Grant;
-use crate::auth::token::ACCESS_SECONDS;
-use crate::auth::{AuthError, AuthMethod, Identity, Secret, parse_basic};
-use crate::authority::NoAuthority;
 
 /// Largest form, in bytes.
 const MAX_FORM: usize = 64 << 10;
@@ -60,7 +60,7 @@ fn for_public_pulls(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
     let is_post = request.parts.method == Method::POST;
     let parameters =
         Query::parse(if is_post { std::str::from_utf8(form).ok() } else { request.parts.uri.query() });
-    let reader = request.state.registry.metadata.read_local()?;
+    let reader = request.state.images.store().metadata().read_local()?;
     if allowed_grants(request, &reader, &Identity::ANONYMOUS, &parameters)?.is_empty() {
         return Err(AuthError::from(NoAuthority::OldPolicies).into());
     }
@@ -71,8 +71,8 @@ fn for_public_pulls(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
 /// edge only.
 async fn issued_by_leader(request: &OciRequest<'_>, body: &Bytes) -> Option<Response> {
     let OciRequest { state: api, parts, connection, .. } = request;
-    api.registry.edge.as_ref().filter(|_| !has_own_token(request, body))?;
-    let leader = api.registry.metadata.gateway()?;
+    api.images.store().edge().filter(|_| !has_own_token(request, body))?;
+    let leader = api.images.store().metadata().gateway()?;
     api.forwarder.as_ref()?.forward(leader, parts, connection, Body::from(body.clone())).await.ok()
 }
 
@@ -162,7 +162,7 @@ fn issue(
     kind: IssuedTokens,
 ) -> OciResult {
     let api = request.state;
-    let reader = api.registry.metadata.read_local()?;
+    let reader = api.images.store().metadata().read_local()?;
     let grants = allowed_grants(request, &reader, identity, parameters)?;
     let scope: Vec<String> = grants.iter().map(Grant::to_scope).collect();
     let tokens = &api.authenticator.tokens;

@@ -1,5 +1,7 @@
 //! The responses of `/token`.
 
+use auth::AuthError;
+use auth::token::TokenError;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 use serde_json::Value;
@@ -7,8 +9,6 @@ use serde_json::Value;
 use super::error::OciError;
 use super::reply;
 use super::request::OciState;
-use crate::auth::AuthError;
-use crate::auth::token::TokenError;
 
 pub(super) fn token_response(document: &Value) -> Response {
     let mut response = reply::json(StatusCode::OK, document.to_string());
@@ -17,7 +17,7 @@ pub(super) fn token_response(document: &Value) -> Response {
 }
 
 pub(super) fn not_issued(error: TokenError) -> OciError {
-    tracing::error!(reason = %crate::telemetry::log::error_chain(&error), "cannot issue a token");
+    tracing::error!(reason = %runtime::telemetry::log::error_chain(&error), "cannot issue a token");
     OciError::unavailable("tokens cannot be issued at the moment")
 }
 

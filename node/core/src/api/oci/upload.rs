@@ -1,5 +1,6 @@
 //! `/v2/<name>/blobs/uploads/`: uploads in sessions, uploads in one request, and mounts.
 
+use auth::authorizer::AccessResult;
 use axum::body::Body;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::Response;
@@ -13,6 +14,10 @@ use proto::digest::{Algorithm, Digest, DigestError};
 use proto::name::RepositoryName;
 use proto::range::ChunkRange;
 use proto::upload::UploadId;
+use runtime::telemetry::metrics::OperationLabels;
+use store::RegistryError;
+use store::creation::check_storage_quota;
+use store::upload_owner::{find_upload, upload_owner};
 
 use super::error::{Code, OciError, OciResult};
 use super::operation::UploadVerb;
@@ -20,26 +25,23 @@ use super::remote_upload::{RemoteUpload, out_of_space};
 use super::reply;
 use super::request::OciRequest;
 use crate::api::body::{BodyError, with_counter, with_max_size, with_min_speed};
-use crate::auth::authorizer::AccessResult;
 use crate::layers;
-use crate::registry::RegistryError;
-use crate::telemetry::metrics::OperationLabels;
 
 const UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 
 /// `POST`: mounts a blob, accepts a whole blob, or opens an upload session.
 pub(super) async fn start(request: &OciRequest<'_>, name: &RepositoryName, body: Body) -> OciResult {
     request.refuse_encoding()?;
-    let (registry, repository) = (&request.state.registry, request.repository(name));
+    let (store, repository) = (request.state.images.store(), request.repository(name));
     let query = request.query();
-    let can_mount = layers::check_start(registry, &repository).await?;
+    let can_mount = layers::check_start(store, &repository).await?;
     if let Some(wanted) = query.once("mount")?.filter(|_| can_mount) {
         let digest = digest(wanted)?;
         if super::mount::mount(request, name, digest, &query).await? {
             return Ok(reply::created(&blob_path(name, &digest), &digest));
         }
     }
-    registry.check_storage_quota(&repository)?;
+    check_storage_quota(store, &repository)?;
     let mut algorithm = match query.once("digest-algorithm")? {
         Some(text) => text.parse().map_err(|error: DigestError| invalid_digest(error))?,
         None => Algorithm::Sha256,
@@ -57,12 +59,12 @@ pub(super) async fn start(request: &OciRequest<'_>, name: &RepositoryName, body:
         (None, Some(digest)) => return upload_whole(request, name, digest, body).await,
         (None, None) => {}
     }
-    let upload = registry.blobs.start_upload(owner(request, name)?, algorithm).await?;
+    let upload = store.blobs().start_upload(owner(request, name)?, algorithm).await?;
     Ok(session_response(StatusCode::ACCEPTED, name, &upload))
 }
 
 fn owner(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult<UploadOwner> {
-    Ok(request.state.registry.upload_owner(&request.identity.caller, &request.repository(name))?)
+    Ok(upload_owner(request.state.images.store(), &request.identity.caller, &request.repository(name))?)
 }
 
 /// Stores a blob that came in one request.
@@ -72,14 +74,14 @@ async fn upload_whole(
     digest: Digest,
     body: Body,
 ) -> OciResult {
-    let (registry, repository) = (&request.state.registry, request.repository(name));
+    let (store, repository) = (request.state.images.store(), request.repository(name));
     let length = content_length(request)?;
     let room = room_in_layer(request, &repository, 0, length)?;
-    let upload = registry.blobs.start_upload(owner(request, name)?, digest.algorithm()).await?;
+    let upload = store.blobs().start_upload(owner(request, name)?, digest.algorithm()).await?;
     // The client never learns this upload's id, so it cannot resume it.
     let upload = CancelledOnDrop(upload);
     let body = with_counter(with_max_size(with_min_speed(body), room), received_bytes(request));
-    let body = registry.copies.send_ahead(upload.0.id(), 0, body);
+    let body = store.copies().send_ahead(upload.0.id(), 0, body);
     let appended = upload.0.append(Some(0), length, body).await;
     appended.map_err(|error| append_error(request, &repository, &upload.0, 0, error))?;
     commit(request, &repository, &upload.0, digest).await?;
@@ -92,7 +94,7 @@ fn room_in_layer(
     offset: u64,
     announced: Option<u64>,
 ) -> OciResult<u64> {
-    Ok(layers::room(&request.state.registry, repository, offset, announced)?)
+    Ok(layers::room(request.state.images.store(), repository, offset, announced)?)
 }
 
 /// Turns an upload into a blob of the repository.
@@ -102,8 +104,15 @@ async fn commit(
     upload: &Upload,
     digest: Digest,
 ) -> OciResult<()> {
-    Ok(layers::commit(&request.state.registry, repository, upload, digest, PushRules::Oci, &request.author())
-        .await?)
+    Ok(layers::commit(
+        request.state.images.store(),
+        repository,
+        upload,
+        digest,
+        PushRules::Oci,
+        &request.author(),
+    )
+    .await?)
 }
 
 /// Cancels an upload when dropped. A finished upload is not affected.
@@ -130,7 +139,7 @@ pub(super) async fn session(
         return Ok(forwarder.forward(id.node(), request.parts, request.connection, body).await?);
     }
     let owner = owner(request, name)?;
-    let found = request.state.registry.find_upload(&request.repository(name), id, &owner);
+    let found = find_upload(request.state.images.store(), &request.repository(name), id, &owner);
     let upload = match (found, verb) {
         (Err(RegistryError::Blob(BlobError::UploadUnknown)), UploadVerb::Finish) => {
             return finish_again(request, name, id, &owner).await;
@@ -177,10 +186,10 @@ async fn append(
         _ => length,
     };
     let before = upload.offset();
-    let (registry, repository) = (&request.state.registry, request.repository(name));
+    let (store, repository) = (request.state.images.store(), request.repository(name));
     let room = room_in_layer(request, &repository, before, announced)?;
     let body = with_counter(with_max_size(with_min_speed(body), room), received_bytes(request));
-    let body = registry.copies.send_ahead(upload.id(), before, body);
+    let body = store.copies().send_ahead(upload.id(), before, body);
     let appended = upload.append(range.map(|range| range.start), announced, body).await;
     appended.map(|_| ()).map_err(|error| {
         with_session_headers(append_error(request, &repository, upload, before, error), name, upload)
@@ -207,9 +216,8 @@ async fn finish_again(
 ) -> OciResult {
     let digest = requested_digest(request)?;
     let may_read = request.check(Action::StatBlob, Some(name))? == AccessResult::Allowed;
-    let (registry, repository) = (&request.state.registry, request.repository(name));
-    if layers::commit_again(registry, &repository, (id, owner), digest, (&request.author(), may_read)).await?
-    {
+    let (store, repository) = (request.state.images.store(), request.repository(name));
+    if layers::commit_again(store, &repository, (id, owner), digest, (&request.author(), may_read)).await? {
         Ok(reply::created(&blob_path(name, &digest), &digest))
     } else {
         Err(OciError::no_such_upload())

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use cluster_core::key::RepositoryId;
+use member::authority::edge::CutOff;
 use proto::identity::NodeId;
 use proto::name::Reference;
+use upstream::referrers::record_forwarded_referrers;
+use upstream::{REFRESH_TIMEOUT, upstream_of};
 
 use super::reply::CONTENT_DIGEST;
 use super::request::OciRequest;
-use crate::authority::edge::CutOff;
 use crate::images::{Checked, Forward, ImageError, Route};
-use crate::registry::upstream::REFRESH_TIMEOUT;
 
 /// Time for another node to answer, beyond that for which it waits for upstream.
 pub(super) const FORWARD_MARGIN: Duration = Duration::from_secs(3);
@@ -55,17 +55,17 @@ pub(super) async fn forward(
     let is_about_age =
         |warning: &HeaderValue| warning.to_str().is_ok_and(|text| text.contains(NEW_IMAGE_WARNING));
     // Without another warning, the other node has compared the content with upstream.
-    let registry = &request.state.registry;
-    let (cache, now_ms) = (&registry.upstreams, registry.clock.now_ms());
+    let upstreams = request.state.images.upstreams();
+    let (cache, now_ms) = (upstreams, upstreams.store().clock().now_ms());
     if response.status().is_success()
         && response.headers().get_all(header::WARNING).iter().all(is_about_age)
-        && let Some(upstream) = registry.upstream_of(repository)?
+        && let Some(upstream) = upstream_of(upstreams.store(), repository)?
     {
         let digest =
             response.headers().get(CONTENT_DIGEST).and_then(|digest| digest.to_str().ok()?.parse().ok());
         match (forward.checks, reference, digest) {
             (Checked::Referrers(subject), ..) => {
-                cache.record_forwarded_referrers(repository, subject, now_ms)
+                record_forwarded_referrers(cache, repository, subject, now_ms)
             }
             (Checked::Content, Some(Reference::Tag(tag)), Some(digest)) => {
                 cache.record_forwarded_tag(repository, &upstream, tag, digest, now_ms)
@@ -90,9 +90,9 @@ pub(super) async fn forward_to(
     let Some(forwarder) = &request.state.forwarder else { return Ok(None) };
     match forwarder.forward(node, parts, request.connection, Body::empty()).await {
         Ok(response) => Ok(Some(response)),
-        Err(_) if request.state.registry.edge.is_some() => Err(CutOff),
+        Err(_) if request.state.images.store().edge().is_some() => Err(CutOff),
         Err(error) => {
-            let reason = crate::telemetry::log::error_chain(&error);
+            let reason = runtime::telemetry::log::error_chain(&error);
             tracing::warn!(node.id = %node, %reason, "cannot forward a pull: fetching the image here");
             Ok(None)
         }

@@ -8,18 +8,21 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, TryStreamExt as _};
+use member::authority::edge::CutOff;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::range::{ByteRange, RangeSelection};
+use store::pull::find_blob;
+use upstream::LayerImport;
+use upstream::edge_layer::receive_layer;
+use upstream::layer::running_import;
 
 use super::blob_body::selected_ranges;
 use super::error::OciResult;
 use super::reply;
 use super::request::OciRequest;
 use super::upstream::{Forwarded, forward_to};
-use crate::authority::edge::CutOff;
 use crate::images::Route;
-use crate::registry::upstream::LayerImport;
 
 /// Time for which an edge waits for a layer to be stored, before it gets the layer whole. containerd gives up a
 /// response that has not begun after 30 s, and the first bytes of a delta may take 8 s more.
@@ -32,7 +35,7 @@ pub(super) async fn forward(
     digest: Digest,
     node: NodeId,
 ) -> OciResult<Result<Forwarded, CutOff>> {
-    if request.state.registry.edge.is_some() && !request.is_head() {
+    if request.state.images.store().edge().is_some() && !request.is_head() {
         if is_stored_for_delta(request, repository, digest, node).await? {
             return Ok(Ok(Forwarded::Failed(Route::Cached)));
         }
@@ -69,10 +72,10 @@ async fn is_stored_for_delta(
     digest: Digest,
     fetcher: NodeId,
 ) -> OciResult<bool> {
-    let registry = &request.state.registry;
+    let upstreams = request.state.images.upstreams();
 
-    if registry.upstreams.running_import(repository, digest).is_some()
-        || !registry.copies.fetches.connect().expects_delta(repository, digest, fetcher).await
+    if running_import(upstreams, repository, digest).is_some()
+        || !upstreams.store().copies().fetches.connect().expects_delta(repository, digest, fetcher).await
     {
         return Ok(false);
     }
@@ -88,7 +91,7 @@ async fn is_stored_for_delta(
         OciResult::Ok(())
     };
     tokio::time::timeout(MAX_WAIT_FOR_DELTA, last_byte).await.unwrap_or(Ok(()))?;
-    Ok(registry.find_blob(repository, &digest).await?.is_some())
+    Ok(find_blob(upstreams.store(), repository, &digest).await?.is_some())
 }
 
 /// Requests the whole layer from the node that fetches it, and keeps it. All clients of this edge share that request.
@@ -99,8 +102,8 @@ async fn keep_at_edge(
     digest: Digest,
     fetcher: NodeId,
 ) -> OciResult<Option<Response>> {
-    let registry = &request.state.registry;
-    let mut import = registry.upstreams.running_import(repository, digest);
+    let upstreams = request.state.images.upstreams();
+    let mut import = running_import(upstreams, repository, digest);
     if import.is_none() {
         let mut parts = request.parts.clone();
         parts.headers.remove(header::RANGE);
@@ -111,11 +114,7 @@ async fn keep_at_edge(
             return Ok(Some(response));
         };
         let bytes = response.into_body().into_data_stream().map_err(std::io::Error::other).boxed();
-        import = registry
-            .upstreams
-            .receive_layer(registry, repository, (digest, size), bytes)
-            .await
-            .unwrap_or(None);
+        import = receive_layer(upstreams, repository, digest, size, bytes).await.unwrap_or(None);
     }
     let Some((size, import)) = import.and_then(|import| Some((import.size?, import))) else {
         return Ok(None);

@@ -8,11 +8,11 @@ use blobs::{BlobCopy, BlobError, Reader};
 use futures::stream;
 use proto::blob_upload::{BlobUpload, NoLocation, UploadMethod, UploadRequest, UploadStep};
 use proto::upload::UploadId;
+use store::outbox::QueuedPush;
+use store::recall::RecallSet;
 
 use super::delivery_result::{self, DeliveryResult};
 use super::{DeliveryError, OutboxDelivery};
-use crate::registry::outbox::QueuedPush;
-use crate::registry::recall::RecallSet;
 
 /// Interrupted upload to the cluster.
 #[derive(Clone, Debug)]

@@ -5,9 +5,9 @@ use axum::http::{HeaderName, StatusCode, header};
 use axum::response::Response;
 use proto::name::Reference;
 use serde_json::Value;
+use store::outbox::QueuedPush;
 
 use super::DeliveryError;
-use crate::registry::outbox::QueuedPush;
 
 /// Maximum size of a response that is read for its reason, in bytes.
 const MAX_REASON: usize = 64 << 10;
@@ -85,9 +85,10 @@ fn reason(status: StatusCode, body: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use axum::body::Body;
     use proto::digest::{Algorithm, Digest};
+
+    use super::*;
 
     fn digest(of: &str) -> Digest {
         Digest::of(Algorithm::Sha256, of.as_bytes())

@@ -22,17 +22,18 @@ use blobs::BlobStore;
 use cluster::Metadata;
 use cluster_core::state;
 use macros::boxed;
+use member::authority::edge::{Edge, ReadConsistency, RequestKind};
 use proto::identity::NodeId;
 use proto::name::Reference;
 use proto::text_file;
+use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
+use runtime::telemetry::log::error_chain;
+use store::outbox::{Outbox, OutboxError, PushRefusal, QueuedPush};
 
-use crate::adapters::request_forwarder::RequestForwarder;
-use crate::authority::edge::{Edge, ReadConsistency, RequestKind};
-use crate::registry::outbox::{Outbox, OutboxError, PushRefusal, QueuedPush};
-use crate::tasks::{PeriodicTask, RunsOn, TaskResult};
-use crate::telemetry::log::error_chain;
 use blob_upload::UploadSession;
 use delivery_result::DeliveryResult;
+
+use crate::forwarder::RequestForwarder;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay after a failed delivery.

@@ -11,10 +11,10 @@ use proto::image_manifests::{entries, is_own_tag};
 use proto::manifest::Manifest;
 use proto::name::{Reference, Tag};
 use proto::referrer_list::{TagChange, compare};
+use store::outbox::{OutboxError, QueuedPush};
 
 use super::delivery_result::{self, DeliveryResult};
 use super::{DeliveryError, OutboxDelivery};
-use crate::registry::outbox::{OutboxError, QueuedPush};
 
 impl OutboxDelivery {
     /// Returns a platform of a tagged index that the cluster has refused, or has deleted while the index was set aside.

@@ -1,9 +1,7 @@
 //! `/settings/audit`.
 
 use ::console::pages::settings::{ListQuery, Listing, audit as page};
-use control::Result;
-use control::audit_trail;
-use node_core::telemetry::log::now_ms;
+use control::{Result, audit_trail};
 use proto::admin::audit_trail::{MAX_LAST, TrailQuery};
 
 use super::PageRequest;
@@ -20,7 +18,7 @@ pub(super) async fn list(request: &PageRequest, query: &ListQuery) -> Result<Lis
         _ => ("24h", 24),
     };
     let (since_ms, only_denied) =
-        (now_ms().saturating_sub(hours * HOUR_MS), request.query.get("result") == "denied");
+        (request.now_ms().saturating_sub(hours * HOUR_MS), request.query.get("result") == "denied");
     let pulls = request.query.get("result") == "pulls";
     let (last, text) =
         (Some(query.needed_rows().min(MAX_LAST)), Some(query.text.clone()).filter(|text| !text.is_empty()));
@@ -28,5 +26,5 @@ pub(super) async fn list(request: &PageRequest, query: &ListQuery) -> Result<Lis
     let trail =
         audit_trail::list(request.control(), &request.actor, query.clone(), request.state.trail.clone())
             .await?;
-    Ok(page::listing(&trail, since, &query, now_ms()))
+    Ok(page::listing(&trail, since, &query, request.now_ms()))
 }

@@ -4,7 +4,6 @@ use ::console::pages::settings::{FilledForm, Listing, Outcome, caches as page};
 use control::Result;
 use control::caches::{self, CacheQuery};
 use control::documents::SettingQuery;
-use node_core::telemetry::log::now_ms;
 use proto::admin::caches::{CacheTarget, NewCache};
 
 use super::{Change, PageRequest, parse_optional};
@@ -14,12 +13,12 @@ pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let mut all = caches::list(request.control(), &request.actor, query).await?.caches;
     let name = request.query.get("prefix").to_owned();
     if name.is_empty() {
-        return Ok(page::listing(&all, now_ms()));
+        return Ok(page::listing(&all, request.now_ms()));
     }
     let query = SettingQuery { registry: request.registry_name(), name };
     let shown = caches::changes::show(request.control(), &request.actor, query).await?;
     all.retain(|cache| cache.prefix == shown.setting.name);
-    Ok(page::details(&all, &shown, now_ms()))
+    Ok(page::details(&all, &shown, request.now_ms()))
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {

@@ -4,7 +4,6 @@ use ::console::pages::settings::{FilledForm, Listing, Outcome, Preview, gates as
 use control::documents::Mode;
 use control::gates::{self, GateQuery};
 use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
 use proto::admin::gate::{ExceptionTerms, GateExceptionRequest, NewGate};
 use proto::finding::Severity;
 use proto::gate::{ExceptionTarget, FailMode, Gate, ScanCondition, SignatureCondition, TrustedKey};
@@ -14,7 +13,7 @@ use super::{Change, PageRequest, parse, previewing};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = GateQuery { registry: request.registry_name(), pattern: None };
-    Ok(page::listing(&gates::list(request.control(), &request.actor, query).await?.gates, now_ms()))
+    Ok(page::listing(&gates::list(request.control(), &request.actor, query).await?.gates, request.now_ms()))
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {

@@ -22,11 +22,11 @@ use ::console::pages::settings::{
     Topic,
 };
 use ::console::render;
+use auth::actor::Actor;
 use axum::http::StatusCode;
 use axum::response::Response;
 use control::access::iam::{self, AccountQuery};
 use control::{Error, Result};
-use node_core::auth::actor::Actor;
 use proto::admin::iam::{Done, IamCall};
 use serde::de::DeserializeOwned;
 

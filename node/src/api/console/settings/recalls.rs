@@ -3,7 +3,6 @@
 use ::console::pages::settings::{FilledForm, Listing, recalls as page};
 use control::recalls::{self, RecallQuery};
 use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
 use proto::admin::recall::NewRecall;
 use proto::digest::Digest;
 
@@ -13,10 +12,10 @@ pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let (control, actor, digest) =
         (request.control(), &request.actor, request.query.get("digest").to_owned());
     if digest.is_empty() {
-        return Ok(page::listing(&recalls::list(control, actor).await?.recalls, now_ms()));
+        return Ok(page::listing(&recalls::list(control, actor).await?.recalls, request.now_ms()));
     }
     let report = recalls::show(control, actor, RecallQuery { digest }, request.state.trail.clone()).await?;
-    Ok(page::details(&report, now_ms()))
+    Ok(page::details(&report, request.now_ms()))
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
@@ -38,6 +37,6 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
     Ok(if is_previewed {
         Change::Show(page::outcome("The recall is stored", &report))
     } else {
-        Change::Preview(page::preview(&report, now_ms()))
+        Change::Preview(page::preview(&report, request.now_ms()))
     })
 }

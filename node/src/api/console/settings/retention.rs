@@ -5,7 +5,6 @@ use control::documents::Mode;
 use control::lifecycle::patterns::{self, PatternQuery};
 use control::lifecycle::policies::{self, PolicyQuery};
 use control::{Error, Result, repositories};
-use node_core::telemetry::log::now_ms;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewRetention};
 use proto::admin::repositories::{RepositoryInfo, RepositoryListQuery, TagMutabilityRequest};
 use proto::ecr::OperationName as Ecr;
@@ -147,5 +146,5 @@ async fn set(
             .map(|_| Change::Done);
     }
     let planned = control::retention::set(request.control(), &previewing(request), Mode::DryRun, new).await?;
-    Ok(Change::Preview(retention::preview(&planned, now_ms())))
+    Ok(Change::Preview(retention::preview(&planned, request.now_ms())))
 }

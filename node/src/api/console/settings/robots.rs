@@ -2,7 +2,6 @@
 
 use ::console::pages::settings::{FilledForm, Listing, robots};
 use control::Result;
-use node_core::telemetry::log::now_ms;
 use proto::admin::iam::{IamCall, RobotGrant, RobotTokenInfo, RobotTokens};
 
 use super::{Change, PageRequest, WithNotes, call, change_account, parse, parse_optional};
@@ -11,7 +10,7 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let RobotTokens { tokens } = call(request, IamCall::ListManagedRobotTokens {}).await?;
-    Ok(robots::listing(&tokens, now_ms()))
+    Ok(robots::listing(&tokens, request.now_ms()))
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
@@ -35,7 +34,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
         ttl_seconds: parse_optional(form, "days")?.map(|days: u64| days.saturating_mul(DAY_SECONDS)),
     };
     let WithNotes { result: token, notes } = call(request, create).await?;
-    let mut outcome = robots::created(form.get("name"), &token, &request.address, now_ms());
+    let mut outcome = robots::created(form.get("name"), &token, &request.address, request.now_ms());
     outcome.notes.extend(notes);
     Ok(Change::Show(outcome))
 }

@@ -2,7 +2,6 @@
 
 use ::console::pages::settings::{FilledForm, ListQuery, Listing, users};
 use control::{Error, Result};
-use node_core::telemetry::log::now_ms;
 use proto::admin::iam::{Entities, EntityInfo, IamCall, IamEntityKind, IamEntityRef, RobotTokens};
 
 use super::{Change, NO_SUCH_CHANGE, PageRequest, call, change_account};
@@ -32,7 +31,7 @@ pub(super) async fn entities(
 }
 
 pub(super) async fn list(request: &PageRequest, query: &ListQuery) -> Result<Listing> {
-    Ok(users::listing(&entities(request, KIND, query).await?, now_ms()))
+    Ok(users::listing(&entities(request, KIND, query).await?, request.now_ms()))
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {

@@ -1,20 +1,19 @@
 //! The query protocol (STS API, "Common Parameters", "Common Errors"): a form in, XML out.
 
+use auth::provider_keys::SignatureError as KeyError;
+use auth::web_identity::WebIdentityError;
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use cluster_core::access::Caller;
-use proto::oidc::token::TokenError;
-use proto::sigv4::SigV4Error;
-
 use control::Error;
 use control::access::signature::SignatureError;
-use node_core::adapters::secrets::SecretsError;
+use member::secrets::SecretsError;
 use node_core::api::observe::Refusal;
-use node_core::auth::provider_keys::SignatureError as KeyError;
-use node_core::auth::web_identity::WebIdentityError;
-use node_core::telemetry::log::error_chain;
+use proto::oidc::token::TokenError;
+use proto::sigv4::SigV4Error;
+use runtime::telemetry::log::error_chain;
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use auth::authorizer::LoginRecord;
+use auth::client_info::ClientInfo;
+use auth::provider::Provider;
 use cluster_core::access::Caller;
 use cluster_core::command::principal::{PasswordChange, PersonId, SetLogin, SignIn, TokenChange};
 use cluster_core::command::{Command, Limit, PrincipalCommand, PrincipalRefusal, ResourceKind, Response};
 use cluster_core::record::{Entity, EntityKind, Owner, UserRecord};
 use cluster_core::state::principal::person::user_of_person;
-use node_core::auth::authorizer::LoginRecord;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::provider::Provider;
 use proto::arn::EntityName;
 use proto::oidc::person::{linked_groups, omitted_claim, user_name};
 use proto::oidc::token::{Claims, quoted};

@@ -1,0 +1,14 @@
+//! Moves blobs between this node's disk, other nodes and the bucket.
+
+pub mod bucket;
+pub mod bucket_fetch;
+pub mod bucket_server;
+mod copies_server;
+pub mod delta_plan;
+pub mod deltas;
+pub mod exchange;
+pub mod exchange_server;
+pub mod holdings;
+pub mod hole_punching;
+pub mod service;
+pub mod speculative_copy;

@@ -1,0 +1,139 @@
+//! Finds the images of an index. A multi-platform image is an index with one image per platform, and each of these has
+//! its own findings.
+
+use std::collections::BTreeSet;
+
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
+use cluster_core::state;
+use proto::digest::Digest;
+use proto::name::Tag;
+use proto::platform::Platform;
+use serde::Deserialize;
+use serde_json::Value;
+use store::error::{RefusableResult, RegistryError, Result};
+
+use super::ScanError;
+
+/// Maximum number of images in an index. Larger indexes are not scanned.
+const MAX_IMAGES: usize = 100;
+/// Maximum number of indexes whose tags are returned for an image.
+const MAX_INDEXES: usize = 8;
+
+/// An image that an index contains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlatformImage {
+    /// For example `linux/arm64/v8`. Empty if the index does not say.
+    pub platform: String,
+    pub digest: Digest,
+}
+
+#[derive(Deserialize)]
+struct Index {
+    #[serde(default)]
+    manifests: Vec<Entry>,
+}
+
+/// An entry of an index. The platform was not checked at the push, so it can be any JSON value.
+#[derive(Deserialize)]
+struct Entry {
+    digest: String,
+    #[serde(default)]
+    platform: Value,
+}
+
+impl Entry {
+    /// Returns `None` for an attestation, which `docker buildx` adds with an unknown platform.
+    fn image(&self) -> Option<PlatformImage> {
+        let parts = ["os", "architecture", "variant"].map(|part| self.platform[part].as_str());
+        if parts[0] == Some("unknown") {
+            return None;
+        }
+        let platform = parts.into_iter().flatten().collect::<Vec<_>>().join("/");
+        Some(PlatformImage { platform, digest: self.digest.parse().ok()? })
+    }
+}
+
+/// Returns the first `limit` images of an index, without duplicates. `None`: the content is no index.
+pub fn named_images(content: &[u8], limit: usize) -> Option<Vec<PlatformImage>> {
+    let index: Index = serde_json::from_slice(content).ok()?;
+    let mut known = BTreeSet::new();
+    let named = index.manifests.iter().filter_map(Entry::image).filter(|image| known.insert(image.digest));
+    Some(named.take(limit).collect())
+}
+
+/// Returns the images of an index that are in the repository, in the index's order. Nested indexes are left out. For an
+/// image, returns the image itself.
+pub fn images_of(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> RefusableResult<Vec<PlatformImage>, ScanError> {
+    let Some(record) = state::manifest::manifest(reader, repository, digest)? else {
+        return Ok(Err(ScanError::NotFound));
+    };
+    if !record.is_index() {
+        return Ok(Ok(vec![PlatformImage { platform: String::new(), digest: *digest }]));
+    }
+    let content = state::manifest::manifest_content(reader, repository, digest)?.unwrap_or_default();
+    let named = named_images(&content, MAX_IMAGES + 1).ok_or(RegistryError::Unexpected)?;
+    if named.len() > MAX_IMAGES {
+        return Ok(Err(ScanError::TooLarge));
+    }
+    let mut images = Vec::new();
+    for image in named {
+        let found = state::manifest::manifest(reader, repository, &image.digest)?;
+        images.extend(found.filter(|found| !found.is_index()).map(|_| image));
+    }
+    Ok(if images.is_empty() { Err(ScanError::Index) } else { Ok(images) })
+}
+
+/// Returns the tags of the indexes that contain the image. They describe an image that has no tag of its own.
+pub fn index_tags(reader: &StateReader, repository: &RepositoryId, digest: &Digest) -> Result<Vec<Tag>> {
+    let mut tags = Vec::new();
+    for index in state::image::manifests_containing(reader, repository, digest, MAX_INDEXES)? {
+        tags.extend(state::tag::tags_of_manifest(reader, repository, &index)?);
+    }
+    Ok(tags)
+}
+
+/// Returns the platform that an index states for an image. `None`: no index contains it, or none states one.
+pub fn platform_in_index(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<Option<String>> {
+    let Some(index) = state::image::manifests_containing(reader, repository, digest, 1)?.pop() else {
+        return Ok(None);
+    };
+    let content = state::manifest::manifest_content(reader, repository, &index)?.unwrap_or_default();
+    let named = named_images(&content, MAX_IMAGES)
+        .unwrap_or_default()
+        .into_iter()
+        .find(|image| image.digest == *digest);
+    Ok(named.map(|image| image.platform).filter(|platform| platform.parse::<Platform>().is_ok()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_of_who_built_an_image_are_none_and_odd_platforms_do_no_harm() {
+        let digest = format!("sha256:{}", "a".repeat(64));
+        let platform = |platform: &str| {
+            let entry = format!(r#"{{"digest":"{digest}"{platform}}}"#);
+            serde_json::from_str::<Entry>(&entry).unwrap().image().map(|image| image.platform)
+        };
+        for (text, expected) in [
+            (r#","platform":{"os":"linux","architecture":"amd64"}"#, Some("linux/amd64")),
+            (r#","platform":{"os":"linux","architecture":"arm","variant":"v7"}"#, Some("linux/arm/v7")),
+            (r#","platform":{"os":"unknown","architecture":"unknown"}"#, None),
+            ("", Some("")),
+            (r#","platform":"linux/amd64""#, Some("")),
+            (r#","platform":{"os":null,"architecture":8}"#, Some("")),
+        ] {
+            assert_eq!(platform(text).as_deref(), expected, "{text}");
+        }
+    }
+}

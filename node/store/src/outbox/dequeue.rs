@@ -1,0 +1,122 @@
+//! Removes pushes and blobs from the outbox, and marks pushes as refused.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use cluster_core::state;
+use macros::boxed;
+
+use super::Outbox;
+use super::push::{PushRefusal, QueuedBlob, QueuedPush};
+use crate::error::OutboxError;
+
+/// Time for which a refused push is kept, in milliseconds of log time.
+const REFUSED_RETENTION_MS: u64 = 7 * 24 * 3600 * 1000;
+/// Time for which a blob waits for a manifest that needs it.
+const UNNEEDED_BLOB_RETENTION: Duration = Duration::from_secs(24 * 3600);
+
+impl Outbox {
+    /// Removes a push, and the blobs that no other push needs. `None`: there is no push of that number.
+    #[boxed]
+    pub async fn remove(&self, number: u64) -> Result<Option<QueuedPush>, OutboxError> {
+        let removed = self.change(move |outbox| {
+            let Some(push) = outbox.index().pushes.get(&number).cloned() else { return Ok(None) };
+            outbox.0.files.remove_push(number)?;
+            let mut index = outbox.index();
+            index.pushes.remove(&number);
+            // Only this push's blobs are removed: others may belong to a push whose manifest has not arrived yet.
+            let released = index.remove_unneeded(|blob, _| {
+                blob.repository == push.repository && push.blobs.contains(&blob.copy().digest)
+            });
+            drop(index);
+            outbox.remove_files(&released)?;
+            Ok(Some((push, released)))
+        });
+        let Some((push, released)) = removed.await? else { return Ok(None) };
+        self.free(&released).await;
+        Ok(Some(push))
+    }
+
+    /// Marks a push as refused or, if `refused` is `None`, schedules it for another delivery. With `is_forced`, this
+    /// delivery moves the tag even if it has changed in the cluster. Returns `None` if there is no push of that number.
+    #[boxed]
+    pub async fn set_refused(
+        &self,
+        number: u64,
+        refused: Option<PushRefusal>,
+        is_forced: bool,
+    ) -> Result<Option<QueuedPush>, OutboxError> {
+        self.rewrite(number, move |push| QueuedPush { refused, is_forced, is_sent: false, ..push }).await
+    }
+
+    /// Records that the manifest of a push is being sent. If the response is lost, the retry first checks whether the
+    /// manifest has arrived: sending it twice could undo a later change of the tag.
+    #[boxed]
+    pub async fn mark_sent(&self, number: u64) -> Result<(), OutboxError> {
+        self.rewrite(number, |push| QueuedPush { is_sent: true, ..push }).await.map(drop)
+    }
+
+    async fn rewrite(
+        &self,
+        number: u64,
+        change: impl FnOnce(QueuedPush) -> QueuedPush + Send + 'static,
+    ) -> Result<Option<QueuedPush>, OutboxError> {
+        self.change(move |outbox| {
+            let Some(push) = outbox.index().pushes.get(&number).cloned() else { return Ok(None) };
+            let content = match outbox.0.files.content(&push) {
+                // The manifest is lost, but the push must still change its state, or it would block the others.
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {
+                    Vec::new()
+                }
+                content => content?,
+            };
+            let changed = change(push);
+            outbox.0.files.put_push(&changed, &content)?;
+            outbox.index().pushes.insert(number, changed.clone());
+            Ok(Some(changed))
+        })
+        .await
+    }
+
+    /// Removes refused pushes and blobs without a manifest after their retention time.
+    #[boxed]
+    pub async fn expire(&self) -> Result<(), OutboxError> {
+        let now = self.0.metadata.applied_log_time()?;
+        let is_over = |refused: &PushRefusal| now > refused.at_ms.saturating_add(REFUSED_RETENTION_MS);
+        for push in self.pushes().iter().filter(|push| push.refused.as_ref().is_some_and(is_over)) {
+            tracing::warn!(%push, "removed a refused push from the outbox: no operator has handled it");
+            self.remove(push.number).await?;
+        }
+        let released = self.change(|outbox| {
+            let released =
+                outbox.index().remove_unneeded(|_, since| since.elapsed() > UNNEEDED_BLOB_RETENTION);
+            outbox.remove_files(&released)?;
+            Ok(released)
+        });
+        self.free(&released.await?).await;
+        Ok(())
+    }
+
+    fn remove_files(&self, released: &[QueuedBlob]) -> Result<(), OutboxError> {
+        released.iter().try_for_each(|blob| Ok(self.0.files.remove_blob(blob.copy().generation)?))
+    }
+
+    /// Frees the staged copies. A blob that the cluster has by now becomes a cached copy. If this fails, the janitor
+    /// removes the copies.
+    async fn free(&self, released: &[QueuedBlob]) {
+        for copy in released.iter().map(QueuedBlob::copy) {
+            let reader = self.0.metadata.read_local().ok();
+            let record = reader.and_then(|reader| state::blob::blob(&reader, &copy.digest).ok()?);
+            let freed = match record {
+                Some(record) => {
+                    let adopted = self.0.blobs.adopt(&copy, record.generation).await;
+                    adopted.map(|copy| self.0.blobs.add_received_copy(copy))
+                }
+                None => self.0.blobs.remove(&copy.digest, copy.generation).await.map(drop),
+            };
+            if let Err(error) = freed {
+                tracing::warn!(digest = %copy.digest, %error, "cannot free outbox blob: the janitor will remove it");
+            }
+        }
+    }
+}

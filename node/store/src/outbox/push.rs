@@ -1,0 +1,190 @@
+//! Records of the outbox, and the rule that decides to which of several pushes a tag points. No IO.
+
+use std::fmt;
+
+use blobs::BlobCopy;
+use cluster_core::key::RepositoryId;
+use proto::digest::Digest;
+use proto::name::Reference;
+use proto::upload::UploadId;
+use serde::{Deserialize, Serialize};
+
+/// A manifest that was pushed on this edge and may not be in the cluster yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuedPush {
+    /// Position in the order of pushes. It is stored in the file's name.
+    #[serde(skip)]
+    pub number: u64,
+    /// Host that the client used. It determines the registry.
+    pub host: String,
+    #[serde(with = "as_text")]
+    pub repository: RepositoryId,
+    /// The tag, or the digest if the push has no tag.
+    #[serde(with = "as_text")]
+    pub reference: Reference,
+    pub digest: Digest,
+    pub media_type: String,
+    /// Size of the manifest in bytes.
+    pub size: u64,
+    /// Digest to which the tag pointed at this site before the push.
+    pub base: Option<Digest>,
+    /// An operator decided to deliver the push even if the tag has changed in the cluster.
+    pub is_forced: bool,
+    /// The manifest was sent to the cluster, maybe without success.
+    #[serde(default)]
+    pub is_sent: bool,
+    /// Digests of the layers and the configuration.
+    pub blobs: Vec<Digest>,
+    /// Name of the principal that pushed.
+    pub by: String,
+    /// Time of the push in milliseconds since 1970, by the wall clock. Only for display.
+    pub pushed_ms: u64,
+    /// Set if the cluster refused the push.
+    pub refused: Option<PushRefusal>,
+}
+
+/// Reason why the cluster refused a push.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushRefusal {
+    pub reason: String,
+    /// Log time of the refusal.
+    pub at_ms: u64,
+}
+
+/// A blob that was pushed on this edge. Its bytes are a staged copy in the blob store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct QueuedBlob {
+    #[serde(with = "as_text")]
+    pub repository: RepositoryId,
+    digest: Digest,
+    size: u64,
+    #[serde(with = "as_text")]
+    generation: UploadId,
+    pieces_root: [u8; 32],
+}
+
+impl QueuedBlob {
+    pub(super) fn new(repository: &RepositoryId, copy: &BlobCopy) -> Self {
+        let BlobCopy { digest, size, generation, pieces_root } = *copy;
+        Self { repository: repository.clone(), digest, size, generation, pieces_root }
+    }
+
+    /// Returns the staged copy.
+    pub(super) fn copy(&self) -> BlobCopy {
+        let Self { digest, size, generation, pieces_root, .. } = *self;
+        BlobCopy { digest, size, generation, pieces_root }
+    }
+}
+
+impl QueuedPush {
+    /// Whether the cluster would accept the push while its tag points to `current`.
+    fn is_acceptable(&self, current: Option<Digest>) -> bool {
+        self.is_forced || current == self.base || current == Some(self.digest)
+    }
+}
+
+impl fmt::Display for QueuedPush {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { number, repository, reference, digest, by, .. } = self;
+        write!(f, "{number} of {digest} to {repository} as {reference} by {by}")
+    }
+}
+
+/// Returns the push to which a tag will point after delivery of `pushes`, which are in order. `None`: the tag keeps
+/// pointing to `current`, its image in the cluster.
+pub(super) fn effective_push<'a>(
+    pushes: impl Iterator<Item = &'a QueuedPush>,
+    mut current: Option<Digest>,
+) -> Option<&'a QueuedPush> {
+    let mut last = None;
+    for push in pushes {
+        if push.is_acceptable(current) {
+            current = Some(push.digest);
+            last = Some(push);
+        }
+    }
+    last
+}
+
+/// Serializes values as text.
+mod as_text {
+    use std::fmt::Display;
+    use std::str::FromStr;
+
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<T: Display, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(value)
+    }
+
+    pub(super) fn deserialize<'de, T, D>(deserializer: D) -> Result<T, D::Error>
+    where
+        T: FromStr<Err: Display>,
+        D: Deserializer<'de>,
+    {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use proto::digest::Algorithm;
+
+    use super::*;
+
+    pub(crate) fn digest(of: &str) -> Digest {
+        Digest::of(Algorithm::Sha256, of.as_bytes())
+    }
+
+    pub(crate) fn push(number: u64, base: Option<&str>, image: &str) -> QueuedPush {
+        QueuedPush {
+            number,
+            host: "registry.example".to_owned(),
+            repository: "000000000000/local/team/app".parse().expect("a repository"),
+            reference: "v1".parse().expect("a tag"),
+            digest: digest(image),
+            media_type: "application/vnd.oci.image.manifest.v1+json".to_owned(),
+            size: image.len() as u64,
+            base: base.map(digest),
+            is_forced: false,
+            is_sent: false,
+            blobs: vec![digest("layer")],
+            by: "000000000000/alice".to_owned(),
+            pushed_ms: 7,
+            refused: None,
+        }
+    }
+
+    fn shown(pushes: &[QueuedPush], current: Option<&str>) -> Option<u64> {
+        effective_push(pushes.iter(), current.map(digest)).map(|push| push.number)
+    }
+
+    #[test]
+    fn pushes_that_build_on_each_other_count_as_far_as_the_cluster_lets_them() {
+        let pushes = [push(1, None, "a"), push(2, Some("a"), "b")];
+        assert_eq!(shown(&pushes, None), Some(2));
+        assert_eq!(shown(&pushes, Some("a")), Some(2), "the first push is delivered");
+        assert_eq!(shown(&pushes, Some("b")), Some(2), "both pushes are delivered");
+        assert_eq!(shown(&pushes, Some("c")), None, "another push to the tag came first");
+        assert_eq!(shown(&[], Some("c")), None);
+    }
+
+    #[test]
+    fn what_somebody_forces_counts_whatever_is_there() {
+        let forced = QueuedPush { is_forced: true, ..push(1, Some("a"), "b") };
+        assert_eq!(shown(&[forced, push(2, Some("b"), "c")], Some("x")), Some(2));
+    }
+
+    #[test]
+    fn stored_pushes_of_the_first_release_are_read() {
+        let text = r#"{"host":"registry.example","repository":"000000000000/local/team/app","reference":"v1",
+            "digest":"sha256:ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb",
+            "media_type":"application/vnd.oci.image.manifest.v1+json","size":1,"base":null,"is_forced":false,
+            "blobs":["sha256:7f23a4f2a5e7d4a2ec6c2a8a1b3f7c5d9e0f1a2b3c4d5e6f708192a3b4c5d6e7"],
+            "by":"000000000000/alice","pushed_ms":7,"refused":{"reason":"the tag moved","at_ms":9}}"#;
+        let read: QueuedPush = serde_json::from_str(text).expect("readable");
+        let refused = Some(PushRefusal { reason: "the tag moved".to_owned(), at_ms: 9 });
+        assert_eq!(read, QueuedPush { refused, blobs: read.blobs.clone(), ..push(0, None, "a") });
+    }
+}

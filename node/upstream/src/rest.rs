@@ -1,0 +1,193 @@
+//! Fetches the rest of an image whose manifest is stored: its layers, and the platforms that a pending tag waits for.
+
+use std::sync::Arc;
+
+use cluster_core::command::Condition;
+use cluster_core::command::fetched::Fetched;
+use cluster_core::key::RepositoryId;
+use cluster_core::plan::fetch::{Download, Outcome, manifest_to_store, needs_of};
+use cluster_core::{format_level, state};
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use macros::boxed;
+use proto::digest::Digest;
+use proto::name::{Reference, Tag};
+use proto::upstream::{Upstream, index_entries};
+use runtime::telemetry::log::error_chain;
+use store::error::Result;
+use store::recall::recall_of_image;
+use store::{ManifestRefusal, Store, put_result};
+
+use crate::layer::fetch_layer;
+use crate::runner::{ReadOptions, Resolved, Run};
+use crate::running::Part;
+use crate::shared_run::fetch_by_digest;
+use crate::{AnswerKey, UpstreamError, UpstreamResult, Upstreams, fetched, unless_recalled};
+
+/// Number of an image's layers that are fetched in parallel in the background.
+const MAX_CONCURRENT_LAYERS: usize = 3;
+
+/// Fetches the layers of an image that a client has read, in the background.
+pub fn fetch_rest(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    reference: &Reference,
+    resolved: &Resolved,
+) {
+    let Some((found, _)) = &resolved.manifest else { return };
+    if let (Reference::Tag(tag), Some(image)) = (reference, resolved.pending) {
+        return drop(complete_tag(upstreams, repository, upstream, tag, image));
+    }
+    let (upstream, digest) = (upstream.clone(), found.digest);
+    let work = |upstreams: Upstreams, id| async move {
+        let fetched = fetch_layers(&upstreams, &id, &upstream, digest).await;
+        fetched.inspect_err(|error| log_failure(&id, digest, error))
+    };
+    drop(upstreams.share(repository, Part::Layers(digest), work));
+}
+
+/// Fetches the missing layers of an image, and links them to its manifest.
+#[boxed]
+pub async fn fetch_layers(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    digest: Digest,
+) -> UpstreamResult<()> {
+    unless_recalled(recall_of_image(upstreams.store(), repository, &digest))?;
+    let layers = missing_layers(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?;
+    if layers.is_empty() {
+        return Ok(());
+    }
+    let import = |layer| fetch_layer(upstreams, repository, upstream, layer);
+    let mut imports =
+        futures::stream::iter(layers.into_iter().map(import)).buffer_unordered(MAX_CONCURRENT_LAYERS);
+    let mut failure = None;
+    while let Some(done) = imports.next().await {
+        failure = failure.or(done.err());
+    }
+    store_again(upstreams.store(), repository, upstream, digest).await?;
+    failure.map_or(Ok(()), Err)
+}
+
+/// Starts to fetch what a pending tag waits for. The result is ready when the tag has moved, or when it waits only for a
+/// client to choose a platform.
+pub fn complete_tag(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    tag: &Tag,
+    image: Digest,
+) -> BoxFuture<'static, UpstreamResult<()>> {
+    let (upstream, name) = (upstream.clone(), tag.clone());
+    let work = |upstreams: Upstreams, id| async move {
+        let fetched = fetch_needed(&upstreams, &id, &upstream, &name, image).await;
+        let is_interrupted = fetched.as_ref().is_err_and(|error| error.is_outage() || error.is_missing());
+        end_answer(&upstreams, &id, &upstream, &name, image, is_interrupted).map_err(UpstreamError::from)?;
+        fetched.inspect_err(|error| log_failure(&id, image, error))
+    };
+    upstreams.share(repository, Part::PendingTag(tag.clone(), image), work)
+}
+
+async fn fetch_needed(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    tag: &Tag,
+    image: Digest,
+) -> UpstreamResult<()> {
+    let awaited = || awaited(upstreams.store(), repository, tag, image);
+    let needs = awaited().await.map_err(UpstreamError::from)?.unwrap_or_default();
+    for part in &needs {
+        fetch_by_digest(upstreams, repository, upstream, *part).await?;
+        fetch_layers(upstreams, repository, upstream, *part).await?;
+    }
+    // The index of a build cache has layers of its own.
+    if !needs.contains(&image) {
+        fetch_layers(upstreams, repository, upstream, image).await?;
+    }
+    // Usually the last layer has moved the tag. It has not during an update, or if apply could not tell.
+    if !needs.is_empty() && awaited().await.map_err(UpstreamError::from)?.is_some() {
+        Run::new(upstreams, repository, upstream, &Reference::Tag(tag.clone()), ReadOptions::default())
+            .finish()
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the manifests whose layers a tag waits for. `None`: it does not wait for this image.
+async fn awaited(store: &Store, id: &RepositoryId, tag: &Tag, image: Digest) -> Result<Option<Vec<Digest>>> {
+    let reader = store.metadata().read().await?;
+    let former = state::tag::tag(&reader, id, tag)?.map(|record| record.digest);
+    let is_pending = match state::pending_tag::pending_tag(&reader, id, tag)? {
+        Some(pending) => pending.digest == image,
+        None => former != Some(image) && state::node::level(&reader)? < format_level::PENDING_TAGS,
+    };
+    let Some(content) = state::manifest::manifest_content(&reader, id, &image)?.filter(|_| is_pending) else {
+        return Ok(None);
+    };
+    let entries = index_entries(&content);
+    Ok(Some(if entries.is_empty() { vec![image] } else { needs_of(&reader, id, entries, former)? }))
+}
+
+/// An incomplete image takes the place of a complete one only while it arrives. After that, each read asks upstream.
+fn end_answer(
+    upstreams: &Upstreams,
+    id: &RepositoryId,
+    upstream: &Upstream,
+    tag: &Tag,
+    image: Digest,
+    is_interrupted: bool,
+) -> Result<()> {
+    if state::tag::tag(&upstreams.store().metadata().read_local()?, id, tag)?
+        .is_none_or(|record| record.digest == image)
+    {
+        return Ok(());
+    }
+    let (mut answers, key) =
+        (upstreams.0.answers.lock(), AnswerKey::new(id, upstream, Reference::Tag(tag.clone())));
+    match answers.peek_mut(&key) {
+        Some(answer) if ![Outcome::Names(image), Outcome::Interrupted(image)].contains(&answer.outcome) => {}
+        Some(answer) if is_interrupted => answer.outcome = Outcome::Interrupted(image),
+        _ => drop(answers.pop(&key)),
+    }
+    Ok(())
+}
+
+/// Links the layers that have arrived, also those that many manifests name, and lets a scan start. Does nothing if the
+/// image was deleted.
+async fn store_again(
+    store: &Store,
+    id: &RepositoryId,
+    upstream: &Upstream,
+    digest: Digest,
+) -> Result<(), UpstreamError> {
+    let read = async || -> Result<_> {
+        let reader = store.metadata().read().await?;
+        let Some((manifest, content)) = state::image::parsed(&reader, id, &digest)? else { return Ok(None) };
+        Ok(Some(manifest_to_store(&reader, id, upstream, &Download { digest, manifest, content })?))
+    };
+    let Some(mut fetched) = read().await? else { return Ok(()) };
+    fetched.manifest.condition = Some(Condition::IfMatchAny);
+    match put_result(
+        store,
+        id,
+        &digest,
+        fetched::store_fetched(store, upstream, Fetched::Manifest(fetched)).await?,
+    )? {
+        Ok(()) | Err(ManifestRefusal::ConditionFailed(_)) => Ok(()),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Outages and a lack of room are logged elsewhere.
+pub(super) fn log_failure(repository: &RepositoryId, digest: Digest, error: &Arc<UpstreamError>) {
+    if !error.is_outage() && !error.is_storage_failure() {
+        tracing::warn!(%repository, %digest, reason = %error_chain(error), "could not fetch all parts of an image");
+    }
+}
+
+fn missing_layers(store: &Store, repository: &RepositoryId, digest: &Digest) -> Result<Vec<Digest>> {
+    Ok(state::image::missing_layers(&store.metadata().read_local()?, repository, digest)?)
+}

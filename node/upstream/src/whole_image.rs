@@ -1,0 +1,262 @@
+//! Fetches everything that belongs to a cached image. Clients pull only their own platform, and few pull signatures, so
+//! a copy of what is cached would lack the rest.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
+use cluster_core::state::image::{Extent, Whole, whole};
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
+use macros::boxed;
+use outgoing::RemoteError;
+use proto::digest::Digest;
+use proto::image_manifests::{MAX_MANIFESTS, TooManyManifests};
+use proto::name::Reference;
+use proto::referrer::cosign_tags;
+use proto::upstream::Upstream;
+use runtime::retry;
+use store::Store;
+use store::error::{RefusableResult, Result};
+use store::recall::recall_of_image;
+use store::stored_manifest::{is_complete, stored_manifest};
+
+use crate::error::unless_absent;
+use crate::referrers::refresh_referrers;
+use crate::rest::{fetch_layers, log_failure};
+use crate::running::Part;
+use crate::shared_run::fetch_by_digest;
+use crate::tag::fetch_attached_tag;
+use crate::{REFRESH_TIMEOUT, UpstreamError, UpstreamResult, Upstreams, Withdrawals, upstream_of_image};
+
+const MAX_CONCURRENT_MANIFESTS: usize = 4;
+/// Longest pause of a rate limit that a fetch waits for, and how often it does. Some registries allow one manifest a
+/// second.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSES: usize = 30;
+
+/// Origin of a fetch. It decides how long upstream is waited for if only attachments may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requester {
+    /// A user has asked for this one copy, and waits for upstream's answer.
+    User,
+    /// A job waits some seconds. A silent registry must not hold up the other images of a job.
+    Job,
+}
+
+/// Makes a cached image as complete as a pushed one: fetches the images of an index and the manifests attached to
+/// any of them, with their layers. Skips those that upstream does not have. Fails if platforms or layers that it
+/// has are still missing. Does nothing for other images. Dropping the future does not stop the fetch, and a
+/// repeated call joins it.
+#[boxed]
+pub async fn fetch_whole_image(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    image: Digest,
+    requester: Requester,
+) -> UpstreamResult<()> {
+    let Some(upstream) =
+        upstream_of_image(upstreams.store(), repository, &image).map_err(UpstreamError::from)?
+    else {
+        return Ok(());
+    };
+    let is_whole =
+        || async { is_whole(upstreams.store(), repository, &image).await.map_err(UpstreamError::from) };
+    // The passes of an import bring the signatures.
+    if requester == Requester::Job && upstream.import.is_some() && is_whole().await? {
+        return Ok(());
+    }
+    let mut fetch = join_fetch(upstreams, repository, &upstream, image);
+    let fetched = match tokio::time::timeout(REFRESH_TIMEOUT, &mut fetch).await {
+        Ok(fetched) => fetched,
+        Err(_) if requester == Requester::Job && is_whole().await? => return Ok(()),
+        Err(_) => fetch.await,
+    };
+    let Err(error) = fetched else { return Ok(()) };
+    let is_usable = if error.is_outage() || is_denial(&error) {
+        has_all_parts(upstreams.store(), repository, &image).await.map_err(UpstreamError::from)?
+    } else {
+        requester == Requester::Job && is_whole().await?
+    };
+    if is_usable { Ok(()) } else { Err(error) }
+}
+
+/// Whether all platforms of an image are here, with their layers.
+async fn has_all_parts(store: &Store, repository: &RepositoryId, image: &Digest) -> Result<bool> {
+    let reader = store.metadata().read().await?;
+    tokio::task::block_in_place(|| has_extent(store, &reader, repository, image, Extent::Parts))
+}
+
+/// Returns the attachments in `copied` of which only the manifest is cached, as after a client has listed them.
+pub fn incomplete_attachments(
+    store: &Store,
+    repository: &RepositoryId,
+    image: &Digest,
+    copied: &Whole,
+) -> Result<BTreeSet<Digest>> {
+    let parts = whole(&store.metadata().read_local()?, repository, image, Extent::Parts)?.unwrap_or_default();
+    let (parts, mut incomplete) = (BTreeSet::from_iter(parts.digests().chain([*image])), BTreeSet::new());
+    for attachment in copied.digests().filter(|digest| !parts.contains(digest)) {
+        if !is_complete(store, repository, &attachment)? {
+            incomplete.insert(attachment);
+        }
+    }
+    Ok(incomplete)
+}
+
+/// Whether all platforms of an image are here, and the layers of all its manifests. Blocks.
+pub fn has_whole_image(
+    store: &Store,
+    reader: &StateReader,
+    repository: &RepositoryId,
+    image: &Digest,
+) -> Result<bool> {
+    has_extent(store, reader, repository, image, Extent::Copy)
+}
+
+fn has_extent(
+    store: &Store,
+    reader: &StateReader,
+    repository: &RepositoryId,
+    image: &Digest,
+    extent: Extent,
+) -> Result<bool> {
+    let whole = whole(reader, repository, image, extent)?.unwrap_or_default();
+    for manifest in whole.digests() {
+        if !is_complete(store, repository, &manifest)? {
+            return Ok(false);
+        }
+    }
+    Ok(whole.missing.is_empty())
+}
+
+/// Returns an image with everything that a copy takes along. Empty if the image cannot be pulled.
+#[boxed]
+pub async fn whole_image(
+    store: &Store,
+    repository: &RepositoryId,
+    image: &Digest,
+) -> RefusableResult<Whole, TooManyManifests> {
+    let reader = store.metadata().read().await?;
+    Ok(tokio::task::block_in_place(|| whole(&reader, repository, image, Extent::Copy))?)
+}
+
+fn join_fetch(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    image: Digest,
+) -> BoxFuture<'static, UpstreamResult<()>> {
+    let upstream = upstream.clone();
+    let work = |upstreams: Upstreams, id| async move { fetch_parts(&upstreams, &id, &upstream, image).await };
+    upstreams.share(repository, Part::WholeImage(image), work)
+}
+
+/// Starts to fetch the other platforms of the image at which a tag is held. Upstream may delete them before the wait
+/// ends.
+pub(super) fn complete_held_image(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    reference: &Reference,
+) -> Result<()> {
+    let watch = crate::watch::watch(upstreams.store(), repository, reference)?;
+    let hold = upstream.cool_down.and_then(|cool_down| watch.hold_of(cool_down));
+    let Some(image) = hold.filter(|hold| !hold.waiting.is_empty()).and_then(|hold| hold.served) else {
+        return Ok(());
+    };
+    let reader = upstreams.store().metadata().read_local()?;
+    if !tokio::task::block_in_place(|| {
+        has_extent(upstreams.store(), &reader, repository, &image, Extent::Parts)
+    })? {
+        let (fetch, repository) = (join_fetch(upstreams, repository, upstream, image), repository.clone());
+        upstreams
+            .0
+            .running
+            .tasks
+            .spawn(fetch.inspect_err(move |error| log_failure(&repository, image, error)));
+    }
+    Ok(())
+}
+
+async fn fetch_parts(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    image: Digest,
+) -> UpstreamResult<()> {
+    let mut fetched = BTreeSet::new();
+    // Each round can add manifests that name further ones. Callers refuse an image with more than the maximum.
+    while fetched.len() <= MAX_MANIFESTS {
+        let Whole { manifests, missing, .. } = whole_image(upstreams.store(), repository, &image)
+            .await
+            .map_err(UpstreamError::from)?
+            .unwrap_or_default();
+        let mut parts: Vec<Digest> =
+            manifests.iter().map(|part| part.digest).filter(|part| fetched.insert(*part)).collect();
+        // Entries come second: those that are layers are here by then, and are not requested as manifests.
+        if parts.is_empty() {
+            parts.extend(missing.into_iter().filter(|entry| fetched.insert(*entry)));
+        }
+        if parts.is_empty() {
+            break;
+        }
+        let fetch = |part| fetch_part(upstreams, repository, upstream, part);
+        futures::stream::iter(parts).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_MANIFESTS, fetch).await?;
+    }
+    Ok(())
+}
+
+/// Fetches one manifest with its layers, and the manifests that are attached to it.
+async fn fetch_part(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    digest: Digest,
+) -> UpstreamResult<()> {
+    if upstream_of_image(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_none()
+        || recall_of_image(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_some()
+    {
+        return Ok(());
+    }
+    if stored_manifest(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_none() {
+        let reference = Reference::Digest(digest);
+        // A remembered answer does not tell a missing platform from a denied one.
+        upstreams.forget_missing(repository, upstream, &reference);
+        match retry(MAX_PAUSES, || fetch_by_digest(upstreams, repository, upstream, digest), short_pause)
+            .await
+        {
+            Err(error) if error.is_withheld() => return Err(error),
+            fetched => unless_absent(fetched)?,
+        }
+    }
+    retry(MAX_PAUSES, || fetch_layers(upstreams, repository, upstream, digest), short_pause).await?;
+    for tag in cosign_tags(&digest) {
+        unless_absent(
+            retry(MAX_PAUSES, || fetch_attached_tag(upstreams, repository, upstream, &tag), short_pause)
+                .await,
+        )?;
+    }
+    retry(
+        MAX_PAUSES,
+        || refresh_referrers(upstreams, repository, upstream, digest, Withdrawals::UnlessGated),
+        short_pause,
+    )
+    .await
+}
+
+/// Returns the pause that a rate limit demands, if it is short.
+fn short_pause(error: &Arc<UpstreamError>) -> Option<Duration> {
+    error.retry_after().filter(|pause| *pause <= MAX_PAUSE)
+}
+
+pub(super) async fn is_whole(store: &Store, repository: &RepositoryId, image: &Digest) -> Result<bool> {
+    let reader = store.metadata().read().await?;
+    tokio::task::block_in_place(|| has_whole_image(store, &reader, repository, image))
+}
+
+fn is_denial(error: &UpstreamError) -> bool {
+    matches!(error, UpstreamError::Remote { source: RemoteError::Denied(_) | RemoteError::Forbidden(_), .. })
+}
