@@ -352,6 +352,8 @@ proptest! {
         let TestCluster { view: below, index, now_ms } = TestCluster::new();
         let commands: Vec<Command> =
             steps.iter().filter_map(command).map(|command| Command::Principal(Box::new(command))).collect();
+        // Steps that only wait give no command, and so no entry to compare.
+        prop_assume!(!commands.is_empty());
         let mut one_by_one = below.clone();
         let mut responses = Vec::new();
         for command in &commands {
