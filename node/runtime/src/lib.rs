@@ -1,4 +1,4 @@
-//! What every part of a node needs: log, metrics, audit log, the cluster's clock, background tasks and the data folder.
+//! Basic services of a node: log, metrics, audit log, the cluster's clock, background tasks and the data folder.
 
 pub mod cluster_clock;
 pub mod data_dir;

@@ -37,7 +37,7 @@ impl fmt::Display for CrowdedCache {
     }
 }
 
-/// What this node has evicted, and where it could not.
+/// Number of images that this node has evicted, and the last cache in which it found no room.
 #[derive(Default)]
 pub struct Evictions {
     total: AtomicU64,

@@ -16,7 +16,7 @@ use crate::runner::{ReadOptions, Resolved, Run};
 use crate::running::Part;
 use crate::{AnswerKey, UpstreamError, UpstreamResult, Upstreams, missing};
 
-/// What the shared task does: [`finish`], or a function that calls it and starts what follows from the answer.
+/// Body of the shared task: [`finish`], or a function that calls it and then acts on the answer.
 pub(super) type Finish = for<'a> fn(&'a mut Run<'_>) -> BoxFuture<'a, UpstreamResult<Resolved>>;
 
 /// Starts a run like `run`, or joins the running one. Dropping the future does not stop it.
