@@ -15,7 +15,8 @@ use proto::settings::Quota;
 
 use crate::Store;
 use crate::cache_rule::{cache_author, is_of_cache};
-use crate::error::{RefusableResult, Result};
+use crate::error::{RefusableResult, RegistryError, Result};
+use crate::quota::exceeded_quota;
 use crate::removal::{keep_settings, remove};
 
 /// Time for which a fetch without room is reported.
@@ -90,6 +91,15 @@ pub async fn plan_room(
         }
     }
     Ok(planned.map_err(|no_room| no_room.quota))
+}
+
+/// Fails if no evictions would make room for a download. Evicts nothing.
+#[boxed]
+pub async fn check_room(store: &Store, repository: &RepositoryId, addition: &Addition) -> Result<()> {
+    match plan_room(store, repository, addition, true).await? {
+        Ok(_) => Ok(()),
+        Err(quota) => Err(RegistryError::OverQuota(exceeded_quota(store, repository, quota, None)?)),
+    }
 }
 
 /// Evicts each image in log entries of its own. Returns how many have gone.

@@ -29,10 +29,9 @@ use proto::upstream::Upstream;
 use runtime::telemetry::log::error_chain;
 use store::Store;
 use store::error::RegistryError;
-use store::eviction::plan_room;
+use store::eviction::check_room;
 use store::fetch::has_bucket_lost;
 use store::layer::{finish_upload_by, room_in_layer};
-use store::quota::exceeded_quota;
 use store::recall::refuse_recalled_digest;
 use tokio::sync::watch;
 
@@ -297,11 +296,7 @@ async fn start_fetch(
     let (source, response) = open_layer(&upstreams, &repository, upstream, digest).await?;
     upstreams.store().blobs().check_space(source.size.unwrap_or(0)).await.map_err(blob_error)?;
     let addition = Addition::Layer { digest, size: source.size.unwrap_or(1) };
-    if let Err(quota) = plan_room(upstreams.store(), &repository, &addition, true).await? {
-        let exceeded =
-            exceeded_quota(upstreams.store(), &repository, quota, None).map_err(RegistryError::from)?;
-        return Err(RegistryError::OverQuota(exceeded).into());
-    }
+    check_room(upstreams.store(), &repository, &addition).await?;
     ensure_repository_for(upstreams.store(), &repository, upstream).await?;
     let (own_store, own_repository, own_source, upstream) =
         (upstreams.store().clone(), repository.clone(), source.clone(), upstream.clone());

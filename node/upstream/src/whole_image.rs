@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
-use cluster_core::state::image::{Extent, Whole, whole};
+use cluster_core::plan::eviction::rest_of;
+use cluster_core::state::image::{Addition, Extent, Whole, whole};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use macros::boxed;
@@ -20,6 +21,7 @@ use proto::upstream::Upstream;
 use runtime::retry;
 use store::Store;
 use store::error::{RefusableResult, Result};
+use store::eviction::check_room;
 use store::recall::recall_of_image;
 use store::stored_manifest::{is_complete, stored_manifest};
 
@@ -29,6 +31,7 @@ use crate::rest::{fetch_layers, log_failure};
 use crate::running::Part;
 use crate::shared_run::fetch_by_digest;
 use crate::tag::fetch_attached_tag;
+use crate::watch::look_up_upstream;
 use crate::{REFRESH_TIMEOUT, UpstreamError, UpstreamResult, Upstreams, Withdrawals, upstream_of_image};
 
 const MAX_CONCURRENT_MANIFESTS: usize = 4;
@@ -187,51 +190,86 @@ async fn fetch_parts(
     upstream: &Upstream,
     image: Digest,
 ) -> UpstreamResult<()> {
-    let mut fetched = BTreeSet::new();
+    let (store, mut completed, mut requested) = (upstreams.store(), BTreeSet::new(), BTreeSet::new());
     // Each round can add manifests that name further ones. Callers refuse an image with more than the maximum.
-    while fetched.len() <= MAX_MANIFESTS {
-        let Whole { manifests, missing, .. } = whole_image(upstreams.store(), repository, &image)
-            .await
-            .map_err(UpstreamError::from)?
-            .unwrap_or_default();
-        let mut parts: Vec<Digest> =
-            manifests.iter().map(|part| part.digest).filter(|part| fetched.insert(*part)).collect();
+    while completed.len().max(requested.len()) <= MAX_MANIFESTS {
+        let whole =
+            whole_image(store, repository, &image).await.map_err(UpstreamError::from)?.unwrap_or_default();
+        let mut parts = Vec::from_iter(whole.digests().filter(|part| completed.insert(*part)));
         // Entries come second: those that are layers are here by then, and are not requested as manifests.
-        if parts.is_empty() {
-            parts.extend(missing.into_iter().filter(|entry| fetched.insert(*entry)));
+        let are_entries = parts.is_empty();
+        if are_entries {
+            parts.extend(whole.missing.into_iter().filter(|entry| requested.insert(*entry)));
         }
         if parts.is_empty() {
             break;
         }
-        let fetch = |part| fetch_part(upstreams, repository, upstream, part);
+        check_room_for_rest(upstreams, repository, upstream, image).await.map_err(UpstreamError::from)?;
+        let fetch = |part| async move {
+            match is_wanted(store, repository, &part).map_err(UpstreamError::from)? {
+                true if are_entries => fetch_entry(upstreams, repository, upstream, part).await,
+                true => complete_part(upstreams, repository, upstream, part).await,
+                false => Ok(()),
+            }
+        };
         futures::stream::iter(parts).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_MANIFESTS, fetch).await?;
     }
     Ok(())
 }
 
-/// Fetches one manifest with its layers, and the manifests that are attached to it.
-async fn fetch_part(
+/// Without this, the first platforms would evict other images although the last one cannot follow.
+async fn check_room_for_rest(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    image: Digest,
+) -> Result<()> {
+    let reader = upstreams.store().metadata().read_local()?;
+    let mut rest = tokio::task::block_in_place(move || rest_of(&reader, repository, image))?;
+    let checked = check_room(upstreams.store(), repository, &rest).await;
+    let (Err(_), Addition::Rest { manifests, .. }) = (&checked, &mut rest) else { return checked };
+    // A platform that upstream lacks needs no room.
+    for entry in manifests.clone() {
+        if matches!(
+            look_up_upstream(upstreams, repository, upstream, &Reference::Digest(entry)).await,
+            Ok(None)
+        ) {
+            manifests.remove(&entry);
+        }
+    }
+    check_room(upstreams.store(), repository, &rest).await
+}
+
+fn is_wanted(store: &Store, repository: &RepositoryId, part: &Digest) -> Result<bool> {
+    Ok(upstream_of_image(store, repository, part)?.is_some()
+        && recall_of_image(store, repository, part)?.is_none())
+}
+
+/// Fetches the manifest that an entry of an index names. An archived one stays archived.
+async fn fetch_entry(
     upstreams: &Upstreams,
     repository: &RepositoryId,
     upstream: &Upstream,
     digest: Digest,
 ) -> UpstreamResult<()> {
-    if upstream_of_image(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_none()
-        || recall_of_image(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_some()
-    {
+    if stored_manifest(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_some() {
         return Ok(());
     }
-    if stored_manifest(upstreams.store(), repository, &digest).map_err(UpstreamError::from)?.is_none() {
-        let reference = Reference::Digest(digest);
-        // A remembered answer does not tell a missing platform from a denied one.
-        upstreams.forget_missing(repository, upstream, &reference);
-        match retry(MAX_PAUSES, || fetch_by_digest(upstreams, repository, upstream, digest), short_pause)
-            .await
-        {
-            Err(error) if error.is_withheld() => return Err(error),
-            fetched => unless_absent(fetched)?,
-        }
+    // A remembered answer does not tell a missing platform from a denied one.
+    upstreams.forget_missing(repository, upstream, &Reference::Digest(digest));
+    match retry(MAX_PAUSES, || fetch_by_digest(upstreams, repository, upstream, digest), short_pause).await {
+        Err(error) if error.is_withheld() => Err(error),
+        fetched => unless_absent(fetched),
     }
+}
+
+/// Fetches the layers of a stored manifest, and the manifests that are attached to it.
+async fn complete_part(
+    upstreams: &Upstreams,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    digest: Digest,
+) -> UpstreamResult<()> {
     retry(MAX_PAUSES, || fetch_layers(upstreams, repository, upstream, digest), short_pause).await?;
     for tag in cosign_tags(&digest) {
         unless_absent(

@@ -215,8 +215,25 @@ fn a_quota_evicts_cached_images_and_never_pushed_ones() {
     let large = unique_bytes(1 << 20);
     contents.add(format!("blobs/{}", sha256(&large)), &large);
     assert!(root.get(format!("/v2/lan/a/blobs/{}", sha256(&large))).send().assert_status(200).body == large);
+    // Nor does the copy of an index of which only one platform would fit.
+    add_index(&contents, "multi");
+    ground.run("image protect lan/a:v4");
+    ground.assert_fails("image copy lan/a:multi own/app", "bytes-per-repository");
     assert_eq!(stored_tags(&ground, "lan/a"), ["own", "v3", "v4"]);
     assert_eq!(ground.node().metric("shoal_upstream_evicted_images_total"), 4);
+}
+
+#[test]
+fn an_index_fits_into_the_room_for_the_platforms_that_upstream_has() {
+    let (contents, ground) = (Contents::default(), Fixture::new(1, &[]));
+    ground.run(&format!("cache add {} --prefix lan", upstream(&contents).0));
+    ground.run("quota set images-per-repository 2");
+    let (index, [present, absent]) = add_index(&Contents::default(), "v1");
+    contents.add("manifests/v1".to_owned(), &index);
+    contents.add_image(&present.digest, &present);
+    ground.run("cache refresh lan/app:v1");
+    let protection = ground.json(&format!("image protect lan/app@{}", sha256(&index)));
+    assert_eq!(protection["missing_platforms"], json!([absent.digest]));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Chooses the cached images that make room under a quota, first those that were used longest ago. They can be fetched
 //! again. [`keep_reasons`] says which ones stay.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
 use proto::digest::Digest;
@@ -12,7 +12,7 @@ use crate::command::fetched::MAX_EVICTIONS;
 use crate::command::removal::{KeepSettings, MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage};
 use crate::key::RepositoryId;
 use crate::record::Cause;
-use crate::state::image::{Addition, KeepReason, Trial, UpstreamImage, Verdict, keep_reasons};
+use crate::state::image::{Addition, Extent, KeepReason, Trial, UpstreamImage, Verdict, keep_reasons, whole};
 use crate::state::{self, StateResult};
 use crate::view::View;
 
@@ -67,6 +67,11 @@ pub fn plan<V: View>(view: &V, request: &Request<'_>) -> StateResult<Result<Room
                 return Ok(Err(NoRoom { quota, kept: Vec::new() }));
             }
             trial.reserve(0, rest);
+        }
+        Addition::Rest { layers, .. } => {
+            if can_never_fit(view, request.repository, total_size(layers))? {
+                return Ok(Err(NoRoom { quota, kept: Vec::new() }));
+            }
         }
         Addition::Manifest { needs_platform: true, .. } => trial.reserve(1, 0),
         Addition::Manifest { .. } | Addition::Attachment { .. } | Addition::Nothing => {}
@@ -129,15 +134,38 @@ fn can_never_fit<V: View>(view: &V, repository: &RepositoryId, size: u64) -> Sta
 fn size_of_other_layers<V: View>(view: &V, id: &RepositoryId, layer: &Digest) -> StateResult<u64, V> {
     let mut sizes = Vec::new();
     for image in state::image::manifests_containing(view, id, layer, MAX_PARENTS)? {
-        let Some((manifest, _)) = state::image::parsed(view, id, &image)? else { continue };
-        let mut missing = BTreeSet::from_iter(state::image::missing_layers(view, id, &image)?);
-        let others = entries(&manifest)
-            .blobs
-            .into_iter()
-            .filter(|blob| blob.digest != *layer && missing.remove(&blob.digest));
-        sizes.push(others.fold(0_u64, |sum, blob| sum.saturating_add(blob.size)));
+        let mut others = missing_sizes(view, id, &image)?;
+        others.remove(layer);
+        sizes.push(total_size(&others));
     }
     Ok(sizes.into_iter().min().unwrap_or(0))
+}
+
+/// Returns what an image lacks on all its platforms. The layers of a platform are known once its manifest is stored.
+pub fn rest_of<V: View>(view: &V, id: &RepositoryId, image: Digest) -> StateResult<Addition, V> {
+    let (parts, mut layers) = (whole(view, id, &image, Extent::Parts)?.unwrap_or_default(), BTreeMap::new());
+    for part in parts.digests() {
+        layers.append(&mut missing_sizes(view, id, &part)?);
+    }
+    // The entries of a build cache are layers.
+    let manifests = parts.missing.into_iter().filter(|entry| !layers.contains_key(entry)).collect();
+    Ok(Addition::Rest { image, manifests, layers })
+}
+
+/// Returns the layers that a manifest lacks, with their sizes.
+fn missing_sizes<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+) -> StateResult<BTreeMap<Digest, u64>, V> {
+    let Some((manifest, _)) = state::image::parsed(view, id, digest)? else { return Ok(BTreeMap::new()) };
+    let missing = BTreeSet::from_iter(state::image::missing_layers(view, id, digest)?);
+    let layers = entries(&manifest).blobs.into_iter().filter(|blob| missing.contains(&blob.digest));
+    Ok(layers.map(|blob| (blob.digest, blob.size)).collect())
+}
+
+fn total_size(layers: &BTreeMap<Digest, u64>) -> u64 {
+    layers.values().copied().fold(0, u64::saturating_add)
 }
 
 /// Returns the command that evicts an image with everything that belongs to it, or why it stays. A lease is no reason

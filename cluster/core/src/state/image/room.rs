@@ -1,7 +1,7 @@
 //! Tries evictions without changing the state, until the quotas have room for an addition. The planner and apply both
 //! decide this way.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
@@ -41,6 +41,12 @@ pub enum Addition {
         subject: Digest,
         size: u64,
     },
+    /// All parts that an image lacks, with the sizes of the layers. Only for plans: each part is stored by itself.
+    Rest {
+        image: Digest,
+        manifests: BTreeSet<Digest>,
+        layers: BTreeMap<Digest, u64>,
+    },
     /// The quotas only have to hold again.
     Nothing,
 }
@@ -68,7 +74,9 @@ impl Addition {
     fn parts(&self) -> [Option<Digest>; 2] {
         match self {
             Self::Manifest { digest, subject, .. } => [Some(*digest), *subject],
-            Self::Layer { digest, .. } | Self::Attachment { subject: digest, .. } => [Some(*digest), None],
+            Self::Layer { digest, .. }
+            | Self::Attachment { subject: digest, .. }
+            | Self::Rest { image: digest, .. } => [Some(*digest), None],
             Self::Nothing => [None, None],
         }
     }
@@ -120,10 +128,17 @@ impl<'a, V: View> Trial<'a, V> {
                 }
                 (u64::from(!is_active(view, id, digest)?), bytes)
             }
-            Addition::Layer { digest, size } => (
-                0,
-                if blob::link(view, id, digest)?.is_some_and(|link| link.references > 0) { 0 } else { *size },
-            ),
+            Addition::Layer { digest, size } => (0, self.added_bytes(digest, *size)?),
+            Addition::Rest { manifests, layers, .. } => {
+                let (mut images, mut bytes) = (0, 0_u64);
+                for manifest in manifests {
+                    images += u64::from(!is_active(view, id, manifest)?);
+                }
+                for (layer, size) in layers {
+                    bytes = bytes.saturating_add(self.added_bytes(layer, *size)?);
+                }
+                (images, bytes)
+            }
             Addition::Attachment { size, .. } => (1, *size),
             Addition::Nothing => (0, 0),
         };
@@ -135,6 +150,12 @@ impl<'a, V: View> Trial<'a, V> {
             return Ok(Some(Quota::Images));
         }
         if counts(bytes) { usage::quota_exceeded_with(view, id, bytes) } else { Ok(None) }
+    }
+
+    fn added_bytes(&self, layer: &Digest, size: u64) -> StateResult<u64, V> {
+        let is_counted =
+            blob::link(&self.view, self.repository, layer)?.is_some_and(|link| link.references > 0);
+        Ok(if is_counted { 0 } else { size })
     }
 
     /// Whether the images of `other` count towards `quota`, which [`Self::exceeded`] has returned.

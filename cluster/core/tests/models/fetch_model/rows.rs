@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::{ImageCommand, ImageRefusal, Response};
+use cluster_core::plan::eviction::rest_of;
 use cluster_core::plan::fetch::{Answer, Fetcher, Freshness, Outcome, Refusal, Served, Step};
 use cluster_core::record::Change;
 use cluster_core::state::image::{Addition, KeepReason, MAX_LEASE_MS, PUSH_HOLDER};
@@ -342,6 +343,31 @@ fn nothing_is_evicted_for_an_image_that_cannot_fit_whole() {
     world.set_quota(Quota::RepositoryBytes, 2 * LAYER_SIZE - 1);
     world.publish("a", platform);
     assert_eq!((world.pull("a"), world.stored("a")), (Some(platform), Some(old)));
+}
+
+#[test]
+fn the_rest_of_an_index_needs_room_for_all_platforms_and_for_each_layer_once() {
+    for (quota, needed, has_manifests) in
+        [(Quota::Images, 3, false), (Quota::RepositoryBytes, 3 * LAYER_SIZE, true)]
+    {
+        let (mut world, _) = cached();
+        let platforms = [2, 3].map(|number| world.image(number, 4));
+        let index = world.index(&[(platforms[0], "amd64"), (platforms[1], "arm64")]);
+        for manifest in [index].into_iter().chain(platforms.into_iter().filter(|_| has_manifests)) {
+            world.read(Reference::Digest(manifest));
+        }
+        let rest = rest_of(&*world.state, &world.id, index).unwrap();
+        // A part that a pull brings meanwhile must not count twice.
+        world.fetch(platforms[0]);
+        for (limit, evictions) in [(needed - 1, None), (needed, Some(1))] {
+            world.set_quota(quota, limit);
+            assert_eq!(
+                world.room(&world.state, &rest).ok().map(|room| room.needed.len()),
+                evictions,
+                "{quota}"
+            );
+        }
+    }
 }
 
 #[test]
