@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use blobs::BlobError;
 use outgoing::{OutgoingError, RemoteError};
+use proto::digest::Digest;
 use store::outbound::OutboundError;
 use store::{ManifestRefusal, RegistryError};
 
@@ -24,6 +25,8 @@ pub enum UpstreamError {
     },
     #[error("requests to {host} are paused for another {} s because {}", .pause.left.as_secs(), .pause.reason)]
     Paused { host: String, pause: Pause },
+    #[error("{url} has the image, but not its layer {layer}: ask its publisher to push it again")]
+    MissingLayer { url: String, layer: Digest },
     /// No request can be sent to the registry.
     #[error(transparent)]
     Outbound(#[from] OutboundError),
@@ -53,7 +56,11 @@ pub enum UpstreamError {
 impl UpstreamError {
     /// Whether the upstream registry does not have the content, or does not show it to this user.
     pub fn is_missing(&self) -> bool {
-        matches!(self, Self::Remote { source: RemoteError::NotFound | RemoteError::Inaccessible(_), .. })
+        matches!(
+            self,
+            Self::Remote { source: RemoteError::NotFound | RemoteError::Inaccessible(_), .. }
+                | Self::MissingLayer { .. }
+        )
     }
 
     /// Unlike for [`Self::is_missing`], a denial is not enough. See [`outgoing::RegistryClient::resolve_strictly`].

@@ -60,7 +60,14 @@ pub async fn fetch_layers(
     if layers.is_empty() {
         return Ok(());
     }
-    let import = |layer| fetch_layer(upstreams, repository, upstream, layer);
+    let import = |layer| async move {
+        match fetch_layer(upstreams, repository, upstream, layer).await {
+            Err(error) if error.is_deleted() => {
+                Err(Arc::new(UpstreamError::MissingLayer { url: upstream.url.clone(), layer }))
+            }
+            fetched => fetched,
+        }
+    };
     let mut imports =
         futures::stream::iter(layers.into_iter().map(import)).buffer_unordered(MAX_CONCURRENT_LAYERS);
     let mut failure = None;

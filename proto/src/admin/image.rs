@@ -51,4 +51,7 @@ pub struct ImageCopied {
     /// Digests of attachments that the copy lacks: they are recalled, or could not be fetched from upstream.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<String>,
+    /// The source is a cached tag whose image upstream has not confirmed, so it may be out of date.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stale: bool,
 }

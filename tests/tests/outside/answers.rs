@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use serde_json::json;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::{media_type, sha256, unique_bytes};
 use tests::http::{Client, basic};
@@ -209,6 +210,29 @@ fn an_adopted_tag_asks_the_new_registry_and_keeps_its_image_if_a_layer_is_missin
     let pull = || ground.root(0).get("/v2/lan/app/manifests/v1").send().body;
     assert!(pull() == new.manifest);
     wait_until("the last complete image", CLUSTER_TIMEOUT, || pull() == old.manifest);
+}
+
+#[test]
+fn commands_take_the_pending_image_after_a_failed_layer_and_say_if_theirs_is_stale() {
+    let (ground, upstream) = (Fixture::new(1, &[]), MockUpstream::start());
+    let [first, second, third] = [(); 3].map(|()| Image::new("lan/app"));
+    let (refresh, copy) = ("cache refresh lan/app:v1", "image copy lan/app:v1 own/app");
+    ground.run(&format!("cache add {} --prefix lan --tag-ttl 0s", upstream.url()));
+    upstream.publish("v1", &first);
+    ground.run(refresh);
+    let fail_once = |image: &Image, commands: &[&str]| {
+        let layer = sha256(&image.layer);
+        upstream.publish("v1", image);
+        upstream.delete(&layer);
+        commands.iter().for_each(|command| ground.assert_fails(command, &format!("not its layer {layer}")));
+        upstream.publish("v1", image);
+    };
+    fail_once(&second, &[refresh]);
+    assert_eq!(ground.json(refresh)["previous_digest"], first.digest);
+    fail_once(&third, &[refresh, copy, refresh]);
+    assert_eq!(ground.json(copy), json!({"image": "own/app:v1", "digest": third.digest}));
+    upstream.delete("v1");
+    assert_eq!(ground.json(copy), json!({"image": "own/app:v1", "digest": third.digest, "is_stale": true}));
 }
 
 #[test]

@@ -163,6 +163,12 @@ fn copy(args: CopyArgs, removes: bool) -> Result<String, ClientError> {
 
 fn send_copy(client: &Client, request: &ImageCopyRequest) -> Result<ImageCopied, ClientError> {
     let copied: ImageCopied = client.post_until_done("copies", request)?;
+    if copied.is_stale {
+        let from = &request.from;
+        warn(&format!(
+            "copied the cached image of {from}, which may be out of date: `shoal cache refresh {from}` says why"
+        ));
+    }
     for digest in &copied.left_out {
         warn(&format!(
             "{} lacks the attachment {digest}, such as a signature: it is recalled, or upstream did not send it. Copy the image again when upstream responds",

@@ -55,7 +55,7 @@ pub async fn refresh(control: &Control, actor: &Actor, request: RefreshRequest) 
         let reader = control.metadata.read().await?;
         let pending =
             state::pending_tag::pending_tag(&reader, &repository, tag)?.map(|pending| pending.digest);
-        pending.or(state::tag::tag(&reader, &repository, tag)?.map(|record| record.digest))
+        state::tag::tag(&reader, &repository, tag)?.map(|record| record.digest).or(pending)
     };
     let resolved =
         upstream::read::refresh(upstreams, &repository, &upstream, &reference).await.map_err(failed)?;

@@ -14,8 +14,6 @@ pub(crate) mod tag_restore;
 pub mod trash;
 pub(crate) mod trashed;
 
-use std::collections::BTreeSet;
-
 use crate::names::named_tag;
 use auth::actor::{AccessError, Actor};
 use cluster_core::command::image::ImageCommand;
@@ -73,14 +71,14 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
         }
     }
     let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
-    let (digest, left_out) =
-        match copy_image(control, actor, (&from, &reference), (&to, &tags), purpose).await {
-            Err(Error::NoImage) if request.removes => {
-                let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
-                return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(Error::NoImage);
-            }
-            copied => copied?,
-        };
+    let (digest, result) = match copy_image(control, actor, (&from, &reference), (&to, &tags), purpose).await
+    {
+        Err(Error::NoImage) if request.removes => {
+            let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
+            return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(Error::NoImage);
+        }
+        copied => copied?,
+    };
     // Within a repository, the source stays if it is a digest or the target's tag: deleting it would delete the copy.
     let is_same_image = match &reference {
         Reference::Tag(tag) => tags.first() == Some(tag),
@@ -89,27 +87,27 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     if request.removes && !(from == to && is_same_image) {
         remove_source(control, actor, (&from, &reference), digest).await?;
     }
-    let left_out = left_out.iter().map(ToString::to_string).collect();
-    Ok(ImageCopied { left_out, ..copied(&to, tags.first(), digest) })
+    Ok(result)
 }
 
 /// Number of times that a copy reads its source. Under a small quota, a cache can evict it before it is leased.
 const MAX_READS: usize = 32;
 
-/// Copies an image with these tags, and returns its digest with the attachments that were left out.
+/// Copies an image with these tags, and returns its digest with the response.
 async fn copy_image(
     control: &Control,
     actor: &Actor,
     (from, reference): (&RepositoryId, &Reference),
     (to, tags): (&RepositoryId, &[Tag]),
     purpose: Purpose,
-) -> Result<(Digest, BTreeSet<Digest>)> {
+) -> Result<(Digest, ImageCopied)> {
     let images = &control.images;
     // Within a repository, a copy only adds a tag.
     let completion = if from == to { Completion::Stored } else { Completion::For(actor) };
     let mut reads = 1..MAX_READS;
-    let (digest, _leases, complete) = loop {
-        let digest = images::read_here(images, actor, from, reference, purpose).await?.manifest.digest;
+    let (source, _leases, complete) = loop {
+        let source = images::read_here(images, actor, from, reference, purpose).await?;
+        let digest = source.manifest.digest;
         let leases = if from == to {
             images::complete_cached(images.upstreams(), actor, from, &[digest]).await?
         } else {
@@ -117,10 +115,12 @@ async fn copy_image(
         };
         match images::complete(images.upstreams(), from, digest, completion).await {
             Err(ImageError::NotFound) if reads.next().is_some() => {}
-            complete => break (digest, leases, complete?),
+            complete => break (source, leases, complete?),
         }
     };
     let CompleteImage { whole: Whole { mut manifests, missing, .. }, left_out, lease: _lease } = complete;
+    let (digest, is_stale) = (source.manifest.digest, source.freshness != upstream::Freshness::Current);
+    let left_out = left_out.iter().filter(|_| from != to).map(ToString::to_string).collect();
     manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.to_vec();
     if from != to {
         refuse_incomplete(&missing)?;
@@ -134,7 +134,7 @@ async fn copy_image(
     let kind = if purpose == Purpose::Move { CopyKind::Move } else { CopyKind::Promotion };
     let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by: actor.author() };
     match node_core::images::copy::copy_image(images.upstreams(), copy, None).await? {
-        Ok(()) => Ok((digest, if from == to { BTreeSet::new() } else { left_out })),
+        Ok(()) => Ok((digest, ImageCopied { left_out, is_stale, ..copied(to, tags.first(), digest) })),
         Err(ImageCopyError::NotFound) => Err(ImageError::NotFound.into()),
         Err(refusal) => Err(Error::Conflict(error_chain(&refusal))),
     }
@@ -182,7 +182,12 @@ fn refuse_archived(control: &Control, repository: &RepositoryId, image: &Digest)
 
 fn copied(to: &RepositoryId, tag: Option<&Tag>, digest: Digest) -> ImageCopied {
     let tag = tag.map(|tag| format!(":{tag}")).unwrap_or_default();
-    ImageCopied { image: format!("{}{tag}", to.name), digest: digest.to_string(), left_out: Vec::new() }
+    ImageCopied {
+        image: format!("{}{tag}", to.name),
+        digest: digest.to_string(),
+        left_out: Vec::new(),
+        is_stale: false,
+    }
 }
 
 /// Returns the moved image if its source was deleted by an earlier request: `shoal` repeats a request that takes too

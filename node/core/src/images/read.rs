@@ -168,7 +168,7 @@ impl Reader<'_> {
         let reading =
             upstream::read::read(images.upstreams(), repository, upstream, reference, options, &fetcher)
                 .await?;
-        let resolved = match reading.map_err(ImageError::of_upstream(upstream))? {
+        let mut resolved = match reading.map_err(ImageError::of_upstream(upstream))? {
             Reading::Served(resolved) => resolved,
             Reading::Forward { node, is_cached } => {
                 return Ok(Answer::Forward(Forward { node, is_cached, checks: Checked::Content }));
@@ -179,6 +179,14 @@ impl Reader<'_> {
             Reading::NotFetched(Fetcher::CutOff) => return Err(CutOff.into()),
             Reading::NotFetched(_) => return Err(ImageError::NotFound),
         };
+        // After a failed layer, a pull gets the tag's previous image. A copy is for good, so it tries that layer again.
+        if let Some(pending) = resolved.pending
+            && read.purpose == Purpose::Copy
+            && resolved.freshness != Freshness::Current
+        {
+            resolved.manifest = Some(self.find(&Reference::Digest(pending)).await?);
+            resolved.freshness = Freshness::Current;
+        }
         let digest = resolved.manifest.as_ref().ok_or(ImageError::NotFound)?.0.digest;
         self.pull(reference).refuse_recalled(&digest)?;
         if may_fetch && self.lacks_signatures(upstream, &digest).await? {

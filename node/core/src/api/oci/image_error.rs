@@ -114,6 +114,7 @@ fn convert_error(error: &UpstreamError) -> OciError {
         UpstreamError::Registry(_)
         | UpstreamError::TooManyTags(_)
         | UpstreamError::CoolingDown { .. }
+        | UpstreamError::MissingLayer { .. }
         | UpstreamError::Contended
         | UpstreamError::Stopping => OciError::unavailable("the image could not be stored: try again"),
     }
