@@ -78,11 +78,15 @@ pub(super) fn warn(response: &mut Response, text: impl Display) {
 }
 
 /// Marks a response that may be out of date. `age`: time since the content was last confirmed, if it is known. The
-/// header has it in seconds (RFC 9111 §5.1).
+/// header has it in seconds (RFC 9111 §5.1). A cache and an edge may both mark a response, and the greater age counts.
 pub(super) fn mark_stale(response: &mut Response, age: Option<Duration>) {
-    warn(response, "stale");
-    if let Some(age) = age {
-        append_header(response, header::AGE, &age.as_secs().to_string());
+    let (headers, warning) = (response.headers_mut(), HeaderValue::from_static("299 - \"stale\""));
+    if !headers.get_all(header::WARNING).iter().any(|other| *other == warning) {
+        headers.append(header::WARNING, warning);
+    }
+    let marked: Option<u64> = headers.get(header::AGE).and_then(|age| age.to_str().ok()?.parse().ok());
+    if let Some(seconds) = marked.max(age.map(|age| age.as_secs())) {
+        headers.insert(header::AGE, seconds.into());
     }
 }
 
@@ -122,4 +126,21 @@ pub(super) fn set_blob_headers(response: &mut Response, digest: &Digest) {
     headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     let forever = HeaderValue::from_static("private, max-age=31536000, immutable");
     headers.insert(header::CACHE_CONTROL, forever);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_has_one_stale_warning_and_its_greatest_age() {
+        let mut response = empty(StatusCode::OK);
+        warn(&mut response, "unsigned");
+        for seconds in [Some(5), Some(60), None, Some(7)] {
+            mark_stale(&mut response, seconds.map(Duration::from_secs));
+        }
+        let values = |name| Vec::from_iter(response.headers().get_all(name));
+        assert_eq!(values(header::WARNING), ["299 - \"unsigned\"", "299 - \"stale\""]);
+        assert_eq!(values(header::AGE), ["60"]);
+    }
 }
