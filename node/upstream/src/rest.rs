@@ -11,6 +11,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use macros::boxed;
 use proto::digest::Digest;
+use proto::image_manifests::entries;
 use proto::name::{Reference, Tag};
 use proto::upstream::{Upstream, index_entries};
 use runtime::telemetry::log::error_chain;
@@ -110,7 +111,7 @@ async fn fetch_needed(
         fetch_by_digest(upstreams, repository, upstream, *part).await?;
         fetch_layers(upstreams, repository, upstream, *part).await?;
     }
-    // The index of a build cache has layers of its own.
+    // An index may list layers beside its platforms.
     if !needs.contains(&image) {
         fetch_layers(upstreams, repository, upstream, image).await?;
     }
@@ -127,15 +128,15 @@ async fn fetch_needed(
 async fn awaited(store: &Store, id: &RepositoryId, tag: &Tag, image: Digest) -> Result<Option<Vec<Digest>>> {
     let reader = store.metadata().read().await?;
     let former = state::tag::tag(&reader, id, tag)?.map(|record| record.digest);
-    let is_pending = match state::pending_tag::pending_tag(&reader, id, tag)? {
-        Some(pending) => pending.digest == image,
-        None => former != Some(image) && state::node::level(&reader)? < format_level::PENDING_TAGS,
+    let Some((manifest, content)) = state::image::parsed(&reader, id, &image)? else { return Ok(None) };
+    let platforms = match state::pending_tag::pending_tag(&reader, id, tag)? {
+        Some(pending) if pending.digest == image => pending.needs,
+        None if former != Some(image) && state::node::level(&reader)? < format_level::PENDING_TAGS => {
+            needs_of(&reader, id, index_entries(&content), former)?
+        }
+        _ => return Ok(None),
     };
-    let Some(content) = state::manifest::manifest_content(&reader, id, &image)?.filter(|_| is_pending) else {
-        return Ok(None);
-    };
-    let entries = index_entries(&content);
-    Ok(Some(if entries.is_empty() { vec![image] } else { needs_of(&reader, id, entries, former)? }))
+    Ok(Some(if entries(&manifest).manifests.is_empty() { vec![image] } else { platforms }))
 }
 
 /// An incomplete image takes the place of a complete one only while it arrives. After that, each read asks upstream.

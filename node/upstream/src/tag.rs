@@ -15,10 +15,12 @@ use crate::{UpstreamError, UpstreamResult, Upstreams, Withdrawals, missing};
 
 /// Like [`shared_run::finish`], and starts what follows for a tag.
 pub(super) async fn finish(run: &mut Run<'_>) -> UpstreamResult<Resolved> {
+    // Read first, because the run may evict this image to make room for the new one.
+    let former = tagged_image(run).map_err(UpstreamError::from)?;
     let done = shared_run::finish(run).await;
     let Run { upstreams, repository, upstream, reference, asked_ms, .. } = *run;
     let Reference::Tag(tag) = reference else { return done };
-    match (&done, tagged_image(run).map_err(UpstreamError::from)?) {
+    match (&done, former.or(tagged_image(run).map_err(UpstreamError::from)?)) {
         // A tag that has moved is in use, so its new image is fetched at once.
         (Ok(Resolved { pending: Some(image), .. }), Some(_)) => {
             drop(complete_tag(upstreams, repository, upstream, tag, *image));

@@ -237,6 +237,21 @@ fn an_index_fits_into_the_room_for_the_platforms_that_upstream_has() {
 }
 
 #[test]
+fn a_moved_tag_gets_its_platforms_although_its_new_index_evicts_the_previous_one() {
+    let (contents, ground) = (Contents::default(), Fixture::new(1, &[]));
+    ground.run(&format!("cache add {} --prefix lan --tag-ttl 0s", upstream(&contents).0));
+    ground.run("quota set images-per-repository 2");
+    let (root, (_, [platform, _])) = (ground.root(0), add_index(&contents, "v1"));
+    root.get("/v2/lan/app/manifests/v1").send().assert_status(200);
+    assert_pulls(&root, "lan/app", &platform.digest, &platform);
+    let (index, _) = add_index(&contents, "v1");
+    root.head("/v2/lan/app/manifests/v1").send().assert_status(200);
+    wait_until("the tag to move", CLUSTER_TIMEOUT, || {
+        root.get("/api/v1/images/show?image=lan/app:v1").send().json()["digest"] == sha256(&index)
+    });
+}
+
+#[test]
 fn a_signature_is_evicted_only_with_its_image() {
     let (contents, ground) = (Contents::default(), Fixture::new(1, &[]));
     let (url, _) = upstream(&contents);

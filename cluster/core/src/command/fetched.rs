@@ -40,7 +40,7 @@ pub struct FetchedManifest {
     pub manifest: PutManifest,
     /// As in [`crate::record::PendingTag`], like the next one.
     pub needs: Vec<Digest>,
-    pub attestations: Vec<Digest>,
+    pub ignored: Vec<Digest>,
     /// Manifests that have all their layers although their records do not show it, because clients get some from other
     /// servers. Apply parses no manifest.
     pub complete: Vec<Digest>,
@@ -58,8 +58,8 @@ impl Fetched {
 impl StoreFetched {
     pub(super) fn estimated_len(&self) -> usize {
         let content = match &self.content {
-            Fetched::Manifest(FetchedManifest { manifest, needs, attestations, complete }) => {
-                manifest.estimated_len() + 80 * (needs.len() + attestations.len() + complete.len())
+            Fetched::Manifest(FetchedManifest { manifest, needs, ignored, complete }) => {
+                manifest.estimated_len() + 80 * (needs.len() + ignored.len() + complete.len())
             }
             Fetched::Layer(commit) => 512 + 24 * commit.copies.len(),
             Fetched::SharedLayer { .. } => 512,
@@ -69,7 +69,7 @@ impl StoreFetched {
 }
 
 message!(StoreFetched = StoreFetched { content, source, evictions });
-message!(FetchedManifest = FetchedManifest { manifest, needs, attestations, complete });
+message!(FetchedManifest = FetchedManifest { manifest, needs, ignored, complete });
 
 oneof!(Fetched = Kind {
     Manifest(manifest) = Manifest(manifest),

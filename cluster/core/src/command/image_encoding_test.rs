@@ -46,12 +46,8 @@ fn any_fetched() -> impl Strategy<Value = ImageCommand> {
     (any_manifest(), any_digest()).prop_map(|(manifest, digest)| {
         let evictions =
             vec![RemoveImage::of_user(manifest.repository.clone(), Some(digest), Removal::Delete)];
-        let fetched = FetchedManifest {
-            manifest,
-            needs: vec![digest],
-            attestations: Vec::new(),
-            complete: vec![digest; 2],
-        };
+        let fetched =
+            FetchedManifest { manifest, needs: vec![digest], ignored: Vec::new(), complete: vec![digest; 2] };
         ImageCommand::StoreFetched(StoreFetched {
             content: Fetched::Manifest(fetched),
             source: Source::Cache(None),

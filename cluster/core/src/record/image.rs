@@ -81,14 +81,14 @@ pub struct PendingTag {
     /// Entries of the index that must arrive, because the tag's former image has their platforms here. Otherwise one
     /// platform is enough.
     pub needs: Vec<Digest>,
-    /// Entries of the index that are no platforms.
-    pub attestations: Vec<Digest>,
+    /// Manifests whose arrival does not move the tag: attestations, and the index of a build cache while it lacks layers.
+    pub ignored: Vec<Digest>,
     pub source: Source,
     /// Author of the tag's move.
     pub author: String,
 }
 
-record!(PendingTag = PendingTag { digest, needs, attestations, source, author });
+record!(PendingTag = PendingTag { digest, needs, ignored, source, author });
 
 choice!(StorageClass: bool => { Active = false, Archived = true });
 choice!(StorageClass: i32 => { Active = 1, Archived = 2 });

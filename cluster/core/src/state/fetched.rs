@@ -120,13 +120,13 @@ fn evict<V: ViewMut>(
 fn store_manifest<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
-    FetchedManifest { mut manifest, needs, attestations, complete }: FetchedManifest,
+    FetchedManifest { mut manifest, needs, ignored, complete }: FetchedManifest,
     source: Source,
 ) -> StateResult<(), V> {
     let (id, digest, tags) =
         (manifest.repository.clone(), manifest.digest, std::mem::take(&mut manifest.tags));
     let author = manifest.origin.as_ref().map_or(CACHE_AUTHOR, |origin| &origin.pushed_by).to_owned();
-    let pending = PendingTag { digest, needs, attestations, source, author };
+    let pending = PendingTag { digest, needs, ignored, source, author };
     put(view, context, &pending, PutManifest { condition: None, ..manifest })?;
     for name in &tags {
         pending_tag::put(view, &id, name, &pending)?;

@@ -16,7 +16,7 @@ pub(super) async fn store_separately(
     content: Fetched,
     level: u32,
 ) -> Result<Response> {
-    let FetchedManifest { manifest, needs, attestations, complete } = match content {
+    let FetchedManifest { manifest, needs, ignored, complete } = match content {
         Fetched::Manifest(fetched) => fetched,
         Fetched::Layer(commit) => {
             return Ok(propose(store, ImageCommand::CommitBlob(commit).into()).await?);
@@ -39,7 +39,7 @@ pub(super) async fn store_separately(
             return Ok(response);
         }
     }
-    let pending = PendingTag { digest, needs, attestations, source: source.clone(), author: author.clone() };
+    let pending = PendingTag { digest, needs, ignored, source: source.clone(), author: author.clone() };
     if !has_arrived(&store.metadata().read().await?, id, tag, &pending, &complete)? {
         return Ok(Response::ImageChanged);
     }

@@ -227,7 +227,9 @@ fn take_image<V: View>(
     };
     let fetched = store::with_tag(view, request, &download, tag, here.stored())?;
     let is_recorded = match here.pending.as_ref().filter(|pending| pending.digest == wanted) {
-        Some(pending) => !has_arrived(view, id, tag, pending, &fetched.complete)?,
+        Some(pending) => {
+            pending.ignored == fetched.ignored && !has_arrived(view, id, tag, pending, &fetched.complete)?
+        }
         None => false,
     };
     if !is_active(view, id, &wanted)? || !(is_recorded || answers.has_stored) {

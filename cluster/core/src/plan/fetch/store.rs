@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use proto::digest::Digest;
-use proto::image_manifests::entry_digests;
+use proto::image_manifests::{entries, entry_digests};
 use proto::import::author_name;
+use proto::manifest::Manifest;
 use proto::name::Tag;
 use proto::upstream::{IndexEntry, Upstream, index_entries};
 
@@ -19,7 +20,7 @@ use crate::state::image::{CACHE_AUTHOR, can_be_pulled, complete_despite_records,
 use crate::state::{self, StateResult};
 use crate::view::View;
 
-/// Maximum number of entries that a pending tag names as needed, and as attestations.
+/// Maximum number of entries that a pending tag names as needed, and as ignored.
 const MAX_ENTRIES: usize = 256;
 
 /// Returns a manifest that upstream has just sent, or that is stored.
@@ -46,11 +47,7 @@ pub fn manifest_to_store<V: View>(
     let mut complete = complete_despite_records(view, id, digest, &entry_digests(manifest))?;
     // The layers of a new manifest may be here already, except those that clients get from other servers.
     if manifest.blobs.iter().any(|blob| blob.foreign) && !complete.contains(digest) {
-        let mut is_complete = true;
-        for blob in manifest.blobs.iter().filter(|blob| !blob.foreign) {
-            is_complete &= state::blob::link(view, id, &blob.digest)?.is_some();
-        }
-        complete.extend(is_complete.then_some(*digest));
+        complete.extend(has_layers(view, id, manifest)?.then_some(*digest));
     }
     let mut manifest = manifest.clone();
     manifest.blobs.iter_mut().for_each(|blob| blob.foreign = true);
@@ -59,7 +56,16 @@ pub fn manifest_to_store<V: View>(
     // The configuration is not here yet, so the platform is unknown.
     let origin = Some(ManifestOrigin { pushed_by, platform: None });
     let manifest = PutManifest { origin, ..PutManifest::new(id.clone(), *digest, content.clone(), manifest) };
-    Ok(FetchedManifest { manifest, needs: Vec::new(), attestations: Vec::new(), complete })
+    Ok(FetchedManifest { manifest, needs: Vec::new(), ignored: Vec::new(), complete })
+}
+
+fn has_layers<V: View>(view: &V, id: &RepositoryId, manifest: &Manifest) -> StateResult<bool, V> {
+    for blob in entries(manifest).blobs.into_iter().filter(|blob| !blob.foreign) {
+        if state::blob::link(view, id, &blob.digest)?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Like [`manifest_to_store`], with a tag that names `former` now.
@@ -77,7 +83,13 @@ pub(super) fn with_tag<V: View>(
     let platforms = index_entries(&download.content);
     let images = BTreeSet::from_iter(platforms.iter().map(|entry| entry.digest));
     let attestations = entry_digests(&download.manifest).into_iter().filter(|entry| !images.contains(entry));
-    fetched.attestations = attestations.take(MAX_ENTRIES).collect();
+    fetched.ignored = attestations.take(MAX_ENTRIES).collect();
+    // Apply cannot tell the layers of a build cache from platforms, of which one is enough.
+    let is_build_cache =
+        download.manifest.kind.is_index() && entries(&download.manifest).manifests.is_empty();
+    if is_build_cache && !has_layers(view, request.repository, &download.manifest)? {
+        fetched.ignored = vec![download.digest];
+    }
     fetched.needs = needs_of(view, request.repository, platforms, former)?;
     Ok(fetched)
 }

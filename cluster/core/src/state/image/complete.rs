@@ -91,7 +91,7 @@ pub fn has_arrived<V: View>(
     // After the eviction of the former image, the move takes nothing from clients.
     let needs = if tag::tag(view, id, name)?.is_some() { pending.needs.as_slice() } else { &[] };
     for image in needs.iter().chain([&pending.digest]) {
-        if !can_be_pulled(view, id, *image, &pending.attestations, complete)? {
+        if !can_be_pulled(view, id, *image, &pending.ignored, complete)? {
             return Ok(false);
         }
     }

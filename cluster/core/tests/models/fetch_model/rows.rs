@@ -15,7 +15,7 @@ use proto::name::Reference;
 use proto::settings::Quota;
 
 use super::COOL_DOWN;
-use super::world::{End, HOUR_MS, LAYER_SIZE, Run, World, layer, tag};
+use super::world::{End, HOUR_MS, INDEX, LAYER_SIZE, Run, World, layer, tag};
 
 /// Returns a cache that has pulled the tag `a`, and its image.
 fn cached() -> (World, Digest) {
@@ -236,6 +236,29 @@ fn an_index_waits_for_one_platform_and_later_for_those_that_the_tag_had() {
     for (entry, expected) in [(amd, old), (arm, new)] {
         world.fetch(entry);
         assert_eq!(world.stored("a"), Some(expected));
+    }
+}
+
+#[test]
+fn the_index_of_a_build_cache_waits_for_all_its_layers() {
+    let entry = |number| {
+        let digest = layer(number);
+        format!(
+            r#"{{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"{digest}","size":{LAYER_SIZE}}}"#
+        )
+    };
+    for name in ["a", "new"] {
+        let (mut world, _) = cached();
+        let index = world.build(INDEX, &format!(r#""manifests":[{}]"#, [1, 2, 3].map(entry).join(",")));
+        world.publish(name, index);
+        world.answers[0].clear();
+        world.read(tag(name));
+        for number in [2, 3] {
+            assert_ne!(world.stored(name), Some(index));
+            world.apply(world.layer_command(&world.state, layer(number)).unwrap());
+            world.read(tag(name));
+        }
+        assert_eq!((world.stored(name), world.pending(name)), (Some(index), None));
     }
 }
 

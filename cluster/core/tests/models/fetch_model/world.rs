@@ -34,7 +34,7 @@ use proto::upstream::Upstream;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 pub(super) const LAYER_SIZE: u64 = 10;
 const IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
-const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+pub(super) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
 pub(super) fn tag(name: &str) -> Reference {
     Reference::Tag(name.parse().unwrap())
