@@ -228,11 +228,22 @@ fn commands_take_the_pending_image_after_a_failed_layer_and_say_if_theirs_is_sta
         upstream.publish("v1", image);
     };
     fail_once(&second, &[refresh]);
+    ground.assert_fails("image protect lan/app:v1", &format!("image protect lan/app@{}", second.digest));
     assert_eq!(ground.json(refresh)["previous_digest"], first.digest);
     fail_once(&third, &[refresh, copy, refresh]);
     assert_eq!(ground.json(copy), json!({"image": "own/app:v1", "digest": third.digest}));
     upstream.delete("v1");
     assert_eq!(ground.json(copy), json!({"image": "own/app:v1", "digest": third.digest, "is_stale": true}));
+}
+
+#[test]
+fn a_cached_image_gets_its_layers_before_a_client_tags_it() {
+    let (ground, upstream, image) = (Fixture::new(1, &[]), MockUpstream::start(), Image::new("lan/app"));
+    ground.rule("lan", &upstream.url(), None);
+    upstream.publish("v1", &image);
+    puller(&ground).head("/v2/lan/app/manifests/v1").send().assert_status(200);
+    ground.root(0).put_image("lan/app", "approved", &image.manifest);
+    assert_eq!(upstream.count("GET", &sha256(&image.layer)), 1);
 }
 
 #[test]

@@ -273,7 +273,17 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
     let digest = match reference {
         // Archived images can be protected, too.
         Some(Reference::Tag(tag)) => {
-            let found = state::tag::tag(&control.metadata.read().await?, &repository, &tag)?;
+            let reader = control.metadata.read().await?;
+            if let Some(pending) = state::pending_tag::pending_tag(&reader, &repository, &tag)?
+                && request.days != Some(0)
+            {
+                return Err(Error::Conflict(format!(
+                    "the tag's new image has not arrived yet, so name an image by its digest: \
+                     `shoal image protect {name}@{}` protects the new one",
+                    pending.digest
+                )));
+            }
+            let found = state::tag::tag(&reader, &repository, &tag)?;
             Some(found.ok_or(Error::NoImage)?.digest)
         }
         Some(Reference::Digest(digest)) => Some(digest),

@@ -134,8 +134,7 @@ pub async fn complete_for_push(
     repository: &RepositoryId,
     put: &ManifestPut,
 ) -> Result<Vec<ImageLease>, ImageError> {
-    // A client sends the layers of a single image itself, or is told that they are missing.
-    if !put.manifest.kind.is_index() || !put.tags.iter().any(|tag| is_own_tag(tag, &put.digest)) {
+    if !put.tags.iter().any(|tag| is_own_tag(tag, &put.digest)) {
         return Ok(Vec::new());
     }
     complete_cached(upstreams, actor, repository, &[vec![put.digest], entry_digests(&put.manifest)].concat())
