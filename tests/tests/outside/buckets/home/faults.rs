@@ -216,7 +216,6 @@ fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
     let url = fixture.call("GetDownloadUrlForLayer", &input)["downloadUrl"].take();
     let (_, token) = url.as_str().and_then(|url| url.split_once("/download/")).expect("a URL");
     assert!(node.anonymous().get(format!("/download/{token}")).send().assert_status(200).body == blob);
-    assert!(edge.root().get(path(&blob).replace("/v2/", "/v2/hub/")).send().assert_status(200).body == blob);
     *fault.lock() = Fault::None;
     server.delete(&blob_objects(&server, &blob)[0]);
     // The first pull finds the loss, and the second repairs it.
@@ -225,6 +224,10 @@ fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
     assert!(pull().assert_status(200).body == blob);
     wait_for_uploads(node);
     wait_for_disk_copies(&fixture.cluster.nodes, &blob, 0);
+    // The edge comes last, because a node keeps a copy for a minute after an edge has asked for it.
+    *fault.lock() = Fault::Refuses("GET", "/blobs/", "403 Forbidden", "AccessDenied");
+    assert!(edge.root().get(path(&blob).replace("/v2/", "/v2/hub/")).send().assert_status(200).body == blob);
+    *fault.lock() = Fault::None;
     drop(upstream);
     assert!(pull().assert_status(200).body == blob);
 }
