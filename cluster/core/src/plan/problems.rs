@@ -52,9 +52,22 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(time::time_ahead(facts));
     problems.extend(scanning::scanning_problems(&facts.scanning, facts.now_ms));
     problems.sort_by_key(|problem| problem.kind);
+    if facts.is_observed_by_edge {
+        problems.iter_mut().for_each(refer_to_full_node);
+    }
     problems
 }
 
+/// An edge refuses changes, and does not see the whole cluster. Only its certificate is its own matter.
+fn refer_to_full_node(problem: &mut Problem) {
+    if problem.command.starts_with("shoal ") && problem.kind != ProblemKind::CertificateNotRenewed {
+        problem.remedy = format!("{} (at a full node):", problem.remedy.trim_end_matches(':'));
+    }
+}
+
+#[cfg(test)]
+#[path = "problems/advice_test.rs"]
+mod advice_tests;
 #[cfg(test)]
 #[path = "problems/problems_test.rs"]
 mod tests;

@@ -28,14 +28,21 @@ pub(super) fn deletions_stopped(StoppedCache { prefix, registry, since_ms }: &St
 }
 
 pub(super) fn full(nodes: &[ObservedNode]) -> Option<Problem> {
+    let summary = nodes.iter().find_map(|node| node.report.crowded_cache.clone())?;
+    // Nodes report only this text. It begins with ACCOUNT/REGION/REPOSITORY.
+    let registry = summary.match_indices('/').nth(1).map(|(end, _)| &summary[..end]);
+    let registry = registry.map(|registry| format!(" --registry {registry}")).unwrap_or_default();
     Some(Problem {
         kind: ProblemKind::CacheFull,
         subject: None,
         since_ms: None,
-        summary: nodes.iter().find_map(|node| node.report.crowded_cache.clone())?,
+        summary,
         effect: "The cache stores no new images, so their pulls fail or depend on upstream.".to_owned(),
-        remedy: "Delete images that must stay no longer, or raise the quota:".to_owned(),
-        command: "shoal quota list".to_owned(),
+        remedy:
+            "Delete images that must stay no longer, or raise the quota with `shoal quota set`. To see the \
+                 quotas:"
+                .to_owned(),
+        command: format!("shoal quota list{registry}"),
     })
 }
 

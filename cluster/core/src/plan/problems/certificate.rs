@@ -24,7 +24,8 @@ pub(super) fn renewal_problems(nodes: &[ObservedNode]) -> Vec<Problem> {
         effect:
             "A certificate that works stays in use until it expires. Without one, clients refuse to connect."
                 .to_owned(),
-        remedy: "The nodes try again. To see when, and when the certificate expires:".to_owned(),
+        remedy: "The nodes try again. To see when, and when the certificate expires, ask each of them:"
+            .to_owned(),
         command: "shoal certificate show".to_owned(),
     };
     failed.into_iter().map(problem).collect()

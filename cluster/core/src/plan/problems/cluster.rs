@@ -33,7 +33,8 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
     if facts.has_quorum {
         return None;
     }
-    // An edge cannot tell a broken link from stopped voters, so it must not suggest a recovery.
+    // An edge cannot tell a broken link from stopped voters, so it must not suggest a recovery. The nodes of a
+    // restored cluster have new keys, so these are silent for it, too.
     if facts.is_observed_by_edge {
         return Some(Problem {
             kind: ProblemKind::NoQuorum,
@@ -41,7 +42,11 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
             since_ms: None,
             summary: "this edge is cut off: it reaches no majority of the voters".to_owned(),
             effect: "It serves the images that its site has. Pulls by tag need `--stale-tags`, and pushes an outbox.".to_owned(),
-            remedy: "Check the link of this site. At a full node, check the cluster:".to_owned(),
+            remedy: "Check the link of this site. If the full nodes show another cluster id than this edge, they were \
+                     restored or recovered: if this edge has an outbox, pull the images of `shoal edge outbox list` \
+                     before --max-policy-age ends all logins. Then empty its data directory, and let it join again. \
+                     Check the cluster and its id:"
+                .to_owned(),
             command: "shoal status".to_owned(),
         });
     }

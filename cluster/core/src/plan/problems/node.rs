@@ -107,6 +107,15 @@ fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
     let forecast = disk.full_ms.filter(is_near).filter(|_| disk.free_bytes > 0);
     let forecast =
         forecast.map(|full_ms| format!(", and full on {} at the rate of today", format_hour(full_ms)));
+    let (remedy, command) = match node.kind {
+        NodeKind::Full => (
+            "Let another node join (`shoal join-token create`), or free the space of deleted images:",
+            "shoal gc run --now",
+        ),
+        NodeKind::Edge => {
+            ("Free space on its machine, or prefetch less. To list the rules:", "shoal prefetch list")
+        }
+    };
     Some(Problem {
         kind: ProblemKind::DiskFilling,
         subject: Some(node.node.to_string()),
@@ -117,9 +126,8 @@ fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
             forecast.unwrap_or_default()
         ),
         effect: "Once it is full, the node stores no more images.".to_owned(),
-        remedy: "Let another node join (`shoal join-token create`), or free the space of deleted images:"
-            .to_owned(),
-        command: "shoal gc run --now".to_owned(),
+        remedy: remedy.to_owned(),
+        command: command.to_owned(),
     })
 }
 

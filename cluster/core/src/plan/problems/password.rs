@@ -33,11 +33,14 @@ pub(super) fn password_problem(passwords: &[LinkedPassword], now_ms: u64) -> Opt
             1 => format!("the password of {names} {verb} on {time}"),
             _ => format!("the passwords of {names} expire, and the first {verb} on {time}"),
         },
-        effect: "The password of a linked user works only until 90 days after the last sign-in at the provider."
-            .to_owned(),
-        remedy: "Let them sign in through the provider, or make them local users with `shoal user unlink`. Or remove \
-                 the password:"
-            .to_owned(),
+        effect:
+            "The password of a linked user works only until 90 days after the last sign-in at the provider."
+                .to_owned(),
+        remedy: format!(
+            "Let them sign in through the provider, or make them local users with `shoal user unlink`. Or remove the \
+             password, as an administrator of {}:",
+            first.account
+        ),
         command: format!("shoal user password --remove --account {} -- {}", first.account, first.user),
     })
 }

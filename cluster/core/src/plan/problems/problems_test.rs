@@ -350,7 +350,10 @@ fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
         ends[0].summary,
         "the robot token ci of 000000000001/alice expires on 2026-01-08 at 00:00 UTC"
     );
-    assert_eq!(ends[0].command, format!("shoal robot revoke {} --of alice", "ab".repeat(16)));
+    assert_eq!(
+        ends[0].command,
+        format!("shoal robot revoke {} --of alice --account 000000000001", "ab".repeat(16))
+    );
     assert!(robot(0, Some(NOW_MS - 1))[0].summary.contains("expired on 2025-12-31"));
 }
 

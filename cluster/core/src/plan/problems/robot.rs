@@ -1,6 +1,6 @@
 //! Robot tokens that expire soon, or have just expired.
 
-use proto::grant::GrantPattern;
+use proto::grant::{Grant, GrantPattern};
 
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::record::{Owner, RobotTokenRecord};
@@ -23,6 +23,8 @@ pub struct ExpiringRobot {
     expires_ms: u64,
     /// Whether it ends because its user has not signed in.
     ends_with_user: bool,
+    /// Whether grants in its own account limit it. A team takes no other token as it is.
+    fits_team: bool,
 }
 
 impl ExpiringRobot {
@@ -30,8 +32,10 @@ impl ExpiringRobot {
     pub fn of(id: TokenId, token: RobotTokenRecord, end_ms: Option<u64>, now_ms: u64) -> Option<Self> {
         let (expires_ms, ends_with_user) = (end_ms?, end_ms != token.expires_ms);
         let is_due = needs_warning(token.created_ms, expires_ms, now_ms);
-        let RobotTokenRecord { name, owner, team, .. } = token;
-        is_due.then_some(Self { id, name, owner, team, expires_ms, ends_with_user })
+        let RobotTokenRecord { name, owner, team, policy, .. } = is_due.then_some(token)?;
+        let grants = policy.as_deref().and_then(Grant::only_ones_in);
+        let fits_team = grants.is_some_and(|all| all.iter().all(|grant| grant.owner == *owner.account()));
+        Some(Self { id, name, owner, team, expires_ms, ends_with_user, fits_team })
     }
 }
 
@@ -47,7 +51,7 @@ pub(super) fn robot_problems(robots: &[ExpiringRobot], now_ms: u64) -> Vec<Probl
 }
 
 fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {
-    let ExpiringRobot { id, name, owner, team, expires_ms, ends_with_user } = robot;
+    let ExpiringRobot { id, name, owner, team, expires_ms, ends_with_user, fits_team } = robot;
     let id = format!("{:032x}", u128::from_be_bytes(*id));
     let (user, option) = match (team, owner) {
         (Some(team), _) => (format!("the team {team} in {}", owner.account()), String::new()),
@@ -57,16 +61,19 @@ fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {
         }
         (None, Owner::User(account, user)) => (format!("{account}/{user}"), format!(" --of {user}")),
     };
-    let (remedy, command) = if *ends_with_user {
-        (
-            "Let its user sign in through the provider, or give it to a team:",
-            format!("shoal robot transfer {id}{option}"),
-        )
-    } else {
-        (
-            "Give them a new token from `shoal robot create`. Then revoke this one:",
-            format!("shoal robot revoke {id}{option}"),
-        )
+    let account = owner.account();
+    let revoke = format!("shoal robot revoke {id}{option} --account {account}");
+    let (remedy, command) = match (ends_with_user, fits_team) {
+        (true, true) => (
+            "Let its user sign in through the provider, or give it to a team",
+            format!("shoal robot transfer {id}{option} --account {account}"),
+        ),
+        (true, false) => (
+            "Let its user sign in through the provider. Or give them a new token from `shoal robot create`, and revoke \
+             this one",
+            revoke,
+        ),
+        (false, _) => ("Give them a new token from `shoal robot create`. Then revoke this one", revoke),
     };
     let verb = if *expires_ms < now_ms { "expired" } else { "expires" };
     Problem {
@@ -74,7 +81,7 @@ fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {
         since_ms: None,
         summary: format!("the robot token {name} of {user} {verb} on {}", format_hour(*expires_ms)),
         effect: "From that time on, its clients can neither pull nor push.".to_owned(),
-        remedy: remedy.to_owned(),
+        remedy: format!("{remedy}, as an administrator of {account}:"),
         command,
         subject: Some(id),
     }

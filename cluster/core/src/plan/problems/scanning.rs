@@ -62,22 +62,28 @@ pub(super) fn scanning_problems(facts: &ScanningFacts, now_ms: u64) -> Vec<Probl
     without_data.chain(unrated).chain(unsigned).chain(failed).chain(old_advisories(facts, now_ms)).collect()
 }
 
-/// Returns the remedy and the command that bring new data.
-fn update_advice(facts: &ScanningFacts) -> (String, String) {
+/// Returns the option that a command needs for a registry other than the default one.
+fn registry_option(registry: Option<&RegistryId>) -> String {
+    registry.map(|registry| format!(" --registry {registry}")).unwrap_or_default()
+}
+
+/// Returns the remedy and the command that bring new data. `registry` is the one whose images need them.
+fn update_advice(facts: &ScanningFacts, registry: Option<&RegistryId>) -> (String, String) {
+    let registry = registry_option(registry);
     let (remedy, command) = if facts.has_updates {
-        ("See which source is missing or behind:", "shoal vulndb status")
+        ("See which source is missing or behind:", "shoal vulndb status".to_owned())
     } else {
         (
             "Import newer files with `shoal vulndb import`, or let the cluster download them:",
-            "shoal scan enable",
+            format!("shoal scan enable{registry}"),
         )
     };
-    (remedy.to_owned(), command.to_owned())
+    (remedy.to_owned(), command)
 }
 
 fn old_advisories(facts: &ScanningFacts, now_ms: u64) -> Option<Problem> {
     let newest_ms = facts.advisories_ms?;
-    let (age_ms, (remedy, command)) = (now_ms.saturating_sub(newest_ms), update_advice(facts));
+    let (age_ms, (remedy, command)) = (now_ms.saturating_sub(newest_ms), update_advice(facts, None));
     (age_ms > MAX_ADVISORY_AGE_MS).then(|| Problem {
         kind: ProblemKind::OldAdvisories,
         subject: None,
@@ -111,7 +117,7 @@ fn gate_without_data(gate: &ScanGate, facts: &ScanningFacts) -> Option<Problem> 
         let is_old = gate.condition.unrated.is_none();
         (missing, if is_old { "It lets exploited vulnerabilities pass." } else { REFUSES_ALL })
     };
-    let (remedy, command) = update_advice(facts);
+    let (remedy, command) = update_advice(facts, gate.registry.as_ref());
     Some(Problem {
         kind: ProblemKind::GateWithoutData,
         subject: Some(gate.name()),
@@ -129,8 +135,7 @@ fn gate_passes_unrated(gate: &ScanGate) -> Option<Problem> {
     // An exploited vulnerability is never unrated.
     let would_refuse =
         severity.is_some_and(|least| (Severity::Informational..=Severity::High).contains(&least));
-    let registry =
-        gate.registry.as_ref().map(|registry| format!(" --registry {registry}")).unwrap_or_default();
+    let registry = registry_option(gate.registry.as_ref());
     (unrated.is_none() && would_refuse && !only_exploited).then(|| Problem {
         kind: ProblemKind::GatePassesUnrated,
         subject: Some(gate.name()),
@@ -144,7 +149,7 @@ fn gate_passes_unrated(gate: &ScanGate) -> Option<Problem> {
 
 fn gate_passes_unsigned_json((registry, pattern): &(Option<RegistryId>, String)) -> Problem {
     let name = registry.as_ref().map_or(pattern.clone(), |registry| format!("{pattern} of {registry}"));
-    let option = registry.as_ref().map(|registry| format!(" --registry {registry}")).unwrap_or_default();
+    let registry = registry_option(registry.as_ref());
     Problem {
         kind: ProblemKind::GatePassesUnsignedJson,
         summary: format!("the gate {name} asks for no signature of artifacts that contain only JSON"),
@@ -153,7 +158,7 @@ fn gate_passes_unsigned_json((registry, pattern): &(Option<RegistryId>, String))
         effect: "Unsigned settings or policies can be pulled, as in earlier releases.".to_owned(),
         remedy: "Sign such artifacts, then repeat `shoal gate set` with the conditions that this shows:"
             .to_owned(),
-        command: format!("shoal gate list{option}"),
+        command: format!("shoal gate list{registry}"),
     }
 }
 
