@@ -26,6 +26,7 @@ const CROWDED_TIME: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrowdedCache {
     repository: RepositoryId,
+    addition: Addition,
     no_room: NoRoom,
 }
 
@@ -51,16 +52,18 @@ impl Evictions {
         self.total.fetch_add(images, Relaxed);
     }
 
-    /// Returns the last fetch of the past hour for which this node could make no room.
-    pub fn crowded(&self) -> Option<CrowdedCache> {
-        let crowded = self.crowded.lock().clone();
-        crowded.filter(|(since, _)| since.elapsed() < CROWDED_TIME).map(|(_, crowded)| crowded)
-    }
-
     /// Returns the number of images that this process has deleted to make room.
     pub fn total(&self) -> u64 {
         self.total.load(Relaxed)
     }
+}
+
+/// Returns the last fetch of the past hour for which this node could make no room, unless it would fit now.
+pub fn crowded_cache(store: &Store) -> Option<CrowdedCache> {
+    let (since, crowded) = store.evictions.crowded.lock().clone()?;
+    let reader = store.metadata.read_local().ok().filter(|_| since.elapsed() < CROWDED_TIME)?;
+    Trial::new(&reader, &crowded.repository, &crowded.addition).exceeded().ok()??;
+    Some(crowded)
 }
 
 /// Returns the evictions that make room for an addition, or the quota that has none even then.
@@ -86,7 +89,11 @@ pub async fn plan_room(
         Err(no_room) => {
             *crowded = Some((
                 Instant::now(),
-                CrowdedCache { repository: repository.clone(), no_room: no_room.clone() },
+                CrowdedCache {
+                    repository: repository.clone(),
+                    addition: addition.clone(),
+                    no_room: no_room.clone(),
+                },
             ));
         }
     }

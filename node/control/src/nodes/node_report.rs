@@ -67,7 +67,9 @@ impl PeriodicTask for NodeReporter {
             cannot_store: !self.readiness.latest().can_store(),
             bucket_failure: self.upstreams.store().copies().bucket().failure(),
             stuck_tags: self.upstreams.watch_metrics().stuck.lock().clone(),
-            crowded_cache: self.upstreams.store().evictions().crowded().as_ref().map(ToString::to_string),
+            crowded_cache: store::eviction::crowded_cache(self.upstreams.store())
+                .as_ref()
+                .map(ToString::to_string),
         });
         Ok(())
     }
