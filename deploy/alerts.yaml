@@ -81,8 +81,17 @@ groups:
           summary: "{{ $labels.instance }} can agree on nothing: no pushes, no pulls by tag"
           description: "It hears no majority of the voters. `shoal status` tells which of them do not answer."
 
+      - alert: ShoalFailing
+        expr: max(shoal_health{state="failing"}) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Pushes or pulls fail: the cluster has lost its majority, or blobs"
+          description: "`shoal status` shows the cause, and which command helps."
+
+      # For all kinds, so that none goes unreported. Some also have an alert of their own.
       - alert: ShoalProblem
-        expr: max by (kind) (shoal_problems{kind=~"different-metadata|network-blocked|too-many-open-files|no-spare-voter|certificate-incomplete|failed-job|paused-by-restore|bucket-read-only|incomplete-export|incomplete-import|incomplete-replication|cache-deletions-stopped|cache-full|cool-down-stuck|robot-expires|gate-without-data|gate-passes-unrated|gate-passes-unsigned-json|failed-source|old-advisories|different-releases"}) > 0
+        expr: max by (kind) (shoal_problems) > 0
         for: 30m
         labels: { severity: warning }
         annotations:

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use cluster_core::plan::problems::ProblemKind;
 use serde_json::{Value, json};
 use tests::bucket_server::BucketServer;
 use tests::cluster::run_shoal;
@@ -38,7 +39,7 @@ fn expressions() -> Vec<String> {
 }
 
 /// Metrics that make each alert fire, as series of `promtool test rules` with a value each minute.
-const FIRING: [(&str, &[(&str, &str)]); 28] = [
+const FIRING: [(&str, &[(&str, &str)]); 29] = [
     ("ShoalBucketFails", &[("shoal_bucket_failing", "1+0x130")]),
     ("ShoalBucketBackupOld", &[("shoal_bucket_backup_age_seconds", "3601+0x130")]),
     ("ShoalNodeDown", &[(r#"up{job="shoal"}"#, "0+0x130")]),
@@ -58,6 +59,7 @@ const FIRING: [(&str, &[(&str, &str)]); 28] = [
         "ShoalTakesNoWrites",
         &[("shoal_raft_ready", "0+0x130"), (r#"shoal_task_consecutive_failures{task="janitor"}"#, "1+1x130")],
     ),
+    ("ShoalFailing", &[(r#"shoal_health{state="failing"}"#, "1+0x130")]),
     ("ShoalProblem", &[(r#"shoal_problems{kind="failed-job"}"#, "1+0x130")]),
     ("ShoalEdgeProblem", &[(r#"shoal_edge_problems{region="north",kind="edges-away"}"#, "3+0x130")]),
     ("ShoalVolumeFailed", &[("shoal_blob_volume_failed", "1+0x130")]),
@@ -88,6 +90,9 @@ const FIRING: [(&str, &[(&str, &str)]); 28] = [
             (r#"up{job="shoal"}"#, "1+0x130"),
             ("shoal_ready", "1+0x130"),
             ("shoal_removed", "0+0x130"),
+            (r#"shoal_health{state="failing"}"#, "0+0x130"),
+            (r#"shoal_health{state="healthy"}"#, "1+0x130"),
+            (r#"shoal_problems{kind="failed-job"}"#, "0+0x130"),
             (r#"shoal_cluster_info{id="a",instance="1"}"#, "1+0x130"),
             (r#"shoal_cluster_info{id="a",instance="2"}"#, "1+0x130"),
             ("shoal_clock_difference_seconds", "1+0x130"),
@@ -212,11 +217,31 @@ fn each_alert_fires_and_names_a_command() {
             }],
         })
     });
-    let tests = json!({
-        "rule_files": [path("alerts.yaml")],
-        "evaluation_interval": "1m",
-        "tests": tests.collect::<Vec<_>>(),
-    });
+    test_rules(tests.collect());
+}
+
+#[test]
+fn each_kind_of_problem_has_an_alert_and_a_failing_health_a_critical_one() {
+    let kinds = ProblemKind::ALL.map(|kind| format!(r#"{{kind="{}"}}"#, kind.as_str()));
+    let problems = kinds.iter().map(|kind| format!("shoal_problems{kind}"));
+    let series = problems.chain([r#"shoal_health{state="failing"}"#.to_owned()]);
+    let fires = |expr: &str, labels: &[String]| {
+        let samples = Vec::from_iter(labels.iter().map(|labels| json!({ "labels": labels, "value": 1 })));
+        json!({ "expr": expr, "eval_time": "30m", "exp_samples": samples })
+    };
+    test_rules(vec![json!({
+        "interval": "1m",
+        "input_series": Vec::from_iter(series.map(|series| json!({ "series": series, "values": "1+0x30" }))),
+        "promql_expr_test": [
+            fires(r#"count by (kind) (ALERTS{alertstate="firing",kind!=""})"#, &kinds),
+            fires(r#"count(ALERTS{alertstate="firing",severity="critical"})"#, &["{}".to_owned()]),
+        ],
+    })]);
+}
+
+/// Runs cases of `promtool test rules` against the alerts.
+fn test_rules(tests: Vec<Value>) {
+    let tests = json!({ "rule_files": [path("alerts.yaml")], "evaluation_interval": "1m", "tests": tests });
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("tests.yaml");
     fs::write(&file, tests.to_string()).expect("written");
