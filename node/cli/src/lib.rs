@@ -30,6 +30,7 @@ mod spellings;
 mod text_file;
 mod tls;
 mod trust_store;
+mod waiting;
 mod yaml;
 
 use std::io::{self, Write};

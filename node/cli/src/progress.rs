@@ -7,7 +7,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::output::{bytes, printable};
+use crate::output::{bytes, printable, warn};
 
 /// Interval on a terminal, where each line replaces the last one.
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -15,6 +15,14 @@ const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Moves the cursor to the beginning of the line and clears it.
 const CLEAR_LINE: &str = "\r\x1b[K";
+
+/// Prints a message that stays, in the place of a line of progress.
+pub(crate) fn warn_over_progress(message: &str) {
+    if io::stderr().is_terminal() {
+        let _ = write!(io::stderr(), "{CLEAR_LINE}");
+    }
+    warn(message);
+}
 
 /// Shows on a terminal for how long a command has been waiting for a response. Dropping it stops the display.
 pub(crate) struct WaitIndicator {

@@ -11,6 +11,7 @@ mod recalls;
 mod retention;
 mod through;
 mod unusual;
+mod waiting;
 mod webhooks;
 mod whole_images;
 

@@ -15,8 +15,9 @@ use super::backup::schedule::describe_key;
 use super::setting::{self, ChangeArgs, UnsetArgs};
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
-use crate::output::{columns, format_time, pairs, print, printable, render, warn};
+use crate::output::{columns, format_time, pairs, print, printable, render};
 use crate::progress::{StatusLine, TransferProgress};
+use crate::waiting::Waiting;
 use crate::{CommonArgs, WatchArgs};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -251,16 +252,16 @@ fn remove(args: &RemoveArgs) -> Result<String, ClientError> {
     let client = options.client()?;
     let mut status: BucketStatus =
         client.post("bucket/remove", &RemoveBucket { accept_data_loss: *accept_data_loss })?;
-    let (mut line, mut has_warned) = (StatusLine::new(), *accept_data_loss);
+    let (mut line, mut waiting) = (StatusLine::new(), Waiting::new());
     while let Some(bucket) = status.bucket.as_ref().filter(|_| !no_wait) {
         if bucket.mode != BucketMode::Removing {
             return Err(ClientError::refused("the bucket was set again, so it stays"));
         }
-        if let Some(failure) = status.failures.first().filter(|_| !std::mem::replace(&mut has_warned, true)) {
-            warn(&format!("the removal may have to wait: {failure}"));
+        if let Some(failure) = status.failures.first().filter(|_| !accept_data_loss) {
+            waiting.report(format!("the removal may have to wait: {failure}"));
         }
         line.show(&one_line(bucket));
-        std::thread::sleep(POLL_INTERVAL);
+        waiting.sleep(&client, &format!("the disks to get {}", bucket.stored), POLL_INTERVAL);
         status = client.get("bucket")?;
     }
     Ok(render(options.output, &status, |status| match (&status.bucket, status.blobs_damaged) {

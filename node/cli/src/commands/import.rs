@@ -3,7 +3,6 @@
 mod policies;
 mod set;
 
-use std::thread;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -17,6 +16,7 @@ use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
 use crate::output::{bytes, columns, count, format_time, or_dash, print, render, warn};
 use crate::progress::{StatusLine, time_left};
+use crate::waiting::Waiting;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time by which the node that runs a pass may be ahead of the one that answers.
@@ -91,10 +91,11 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Verify(import) => {
             let verification = import.compare(&import.args.client()?)?;
             let ImportArgs { name, args } = import;
+            let registry = args.option();
             verification::report(
                 &args,
                 &verification,
-                &format!("`shoal import run {name}` copies them, or says why it cannot"),
+                &format!("`shoal import run {name}{registry}` copies them, or says why it cannot"),
             )
         }
         Command::Finish { import, accept } => import.finish(&accept),
@@ -120,7 +121,7 @@ impl ImportArgs {
 
     /// Waits for the end of a pass that began at `since_ms` or later. Fails if such a run fails.
     fn wait_for_pass(&self, client: &Client, since_ms: u64) -> Result<ImportInfo, ClientError> {
-        let mut line = StatusLine::new();
+        let (mut line, mut waiting) = (StatusLine::new(), Waiting::new());
         loop {
             let Imports { imports } = client.get(&self.args.path("imports", &[]))?;
             let import = imports.into_iter().find(|import| import.name == self.name);
@@ -149,7 +150,7 @@ impl ImportArgs {
             if import.job.run.is_some() || import.job.failures == 0 {
                 line.show(&state(&import));
             }
-            thread::sleep(POLL_INTERVAL);
+            waiting.sleep(client, &super::job::awaited(&import.job), POLL_INTERVAL);
         }
     }
 
@@ -166,8 +167,9 @@ impl ImportArgs {
         }
         print(&text);
         Err(ClientError::refused(format!(
-            "some images were not copied: see `shoal import dead {}`",
-            self.name
+            "some images were not copied: see `shoal import dead {}{}`",
+            self.name,
+            self.args.option()
         )))
     }
 
@@ -189,13 +191,14 @@ impl ImportArgs {
         }
         let mut unaccepted = verification.clone();
         unaccepted.differences.retain(|difference| !accepted.contains(&difference.item));
+        let registry = args.option();
         let remedy = format!(
-            "the import goes on; see `shoal import dead {name}`, or do without each by --accept ITEM"
+            "the import goes on; see `shoal import dead {name}{registry}`, or do without each by --accept ITEM"
         );
         verification::report(args, &unaccepted, &remedy)?;
         if verification.images == 0 {
             return Err(ClientError::refused(format!(
-                "{NOTHING_SELECTED}, or run `shoal import remove {name}`"
+                "{NOTHING_SELECTED}, or run `shoal import remove {name}{registry}`"
             )));
         }
         let settings = self.remove(&client)?.settings;

@@ -1,6 +1,5 @@
 //! `shoal job`: shows and controls the recurring jobs of the cluster.
 
-use std::thread;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -10,6 +9,7 @@ use crate::client::{Client, ClientError};
 use crate::output::{columns, format_time, pairs, print, render};
 use crate::progress::time_left;
 use crate::query::percent_encoded;
+use crate::waiting::Waiting;
 use crate::{CommonArgs, WatchArgs};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -108,14 +108,26 @@ pub(super) fn run_to_end(
     let continues = |job: &JobInfo| job.ended.last().is_some_and(|last| last.outcome == "unfinished");
     let is_due =
         |job: &JobInfo| job.due_ms.zip(start_ms).is_some_and(|(due_ms, start_ms)| due_ms <= start_ms);
+    let mut waiting = Waiting::new();
     loop {
         let job: JobInfo = client.get(&path)?;
         observe(&job);
         if job.run.is_none() && (job.paused || !is_due(&job) && !continues(&job)) {
             return Ok(job);
         }
-        thread::sleep(POLL_INTERVAL);
+        waiting.sleep(client, &awaited(&job), POLL_INTERVAL);
     }
+}
+
+/// Describes a job for [`Waiting::sleep`].
+pub(super) fn awaited(job: &JobInfo) -> String {
+    let state = match &job.run {
+        Some(JobRunInfo { node, done, .. }) => format!(", which runs at {node} and has done {done} items"),
+        None => " to start".to_owned(),
+    };
+    let failed = job.ended.last().filter(|last| last.outcome == "failed");
+    let failure = failed.map(|last| format!("; its last run failed: {}", last.summary));
+    format!("the job {}{state}{}", job.job, failure.unwrap_or_default())
 }
 
 /// Returns when the requested run is due, from the job before and after the request. `None`: it has already started.
@@ -225,6 +237,14 @@ mod tests {
         };
         let (run, ended) = (running.map(run), ended.iter().map(end).collect());
         JobInfo { job: "collection".into(), paused: false, due_ms: Some(due_ms), failures: 0, run, ended }
+    }
+
+    #[test]
+    fn a_wait_names_the_job_and_its_last_failure() {
+        let mut job = job(&[5], None, 0);
+        assert_eq!(awaited(&job), "the job collection to start");
+        (job.ended[0].outcome, job.ended[0].summary) = ("failed".into(), "no space".into());
+        assert_eq!(awaited(&job), "the job collection to start; its last run failed: no space");
     }
 
     #[test]

@@ -40,6 +40,11 @@ impl RegistryArgs {
         self.registry.as_ref().map(ToString::to_string)
     }
 
+    /// Returns the option with which an advised command reaches this registry.
+    pub(super) fn option(&self) -> String {
+        registry_option(self.registry().as_deref())
+    }
+
     /// Returns `path` with a query for this registry and the given parameters.
     pub(super) fn path(&self, path: &str, parameters: &[(&str, &str)]) -> String {
         let parameters = parameters.iter().map(|(name, value)| format!("{name}={}", percent_encoded(value)));
@@ -102,6 +107,11 @@ impl RegistryArgs {
         let all = self.repositories(client, Some(prefix))?.into_iter().map(|repository| repository.name);
         Ok(all.filter(|name| matches_wildcards(pattern, name)).collect())
     }
+}
+
+/// Like [`RegistryArgs::option`], for the registry of a request.
+pub(super) fn registry_option(registry: Option<&str>) -> String {
+    registry.map(|registry| format!(" --registry {registry}")).unwrap_or_default()
 }
 
 /// Reads the images of a repository, at most `limit`.

@@ -12,6 +12,7 @@ use crate::client::{Client, ClientError};
 use crate::commands::drain::drain_and_remove;
 use crate::commands::node_view::{node_path, show};
 use crate::output::render;
+use crate::waiting::Waiting;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,7 +44,7 @@ pub(crate) fn run(replace: &ReplaceArgs) -> Result<String, ClientError> {
 
 /// Waits until the old node is no longer a member, and the cluster has as many voters as it should.
 fn wait_for_voters(client: &Client, old: &str, timeout: Duration) -> Result<(), ClientError> {
-    let began = Instant::now();
+    let (began, mut waiting) = (Instant::now(), Waiting::new());
     loop {
         let status: Status = client.get("status")?;
         let is_gone = status.nodes.iter().all(|node| node.id != old);
@@ -55,7 +56,8 @@ fn wait_for_voters(client: &Client, old: &str, timeout: Duration) -> Result<(), 
         if began.elapsed() > timeout {
             return Err(ClientError::Timeout(format!("{} voters of {wanted}", status.voters)));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        let awaited = format!("a quorum of {wanted} voters without {old}; there are {}", status.voters);
+        waiting.sleep(client, &awaited, POLL_INTERVAL);
     }
 }
 

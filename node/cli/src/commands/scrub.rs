@@ -1,6 +1,5 @@
 //! `shoal scrub`: checks all copies on one node against their digests.
 
-use std::thread;
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -9,6 +8,7 @@ use proto::admin::Scrub;
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::output::{bytes, format_time, pairs, render};
+use crate::waiting::Waiting;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -32,9 +32,10 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Start { wait, options } => {
             let client = options.client()?;
             let begun: Scrub = client.post("scrub", &())?;
-            let mut scrub = begun.clone();
+            let (mut scrub, mut waiting) = (begun.clone(), Waiting::new());
             while wait && scrub.running && scrub.passes == begun.passes {
-                thread::sleep(POLL_INTERVAL);
+                let awaited = format!("the scrub, which has checked {}", bytes(scrub.checked_bytes));
+                waiting.sleep(&client, &awaited, POLL_INTERVAL);
                 scrub = client.get("scrub")?;
             }
             Ok(render(options.output, &scrub, table))

@@ -8,6 +8,7 @@ use crate::client::ClientError;
 use crate::commands::registry_args::RegistryArgs;
 use crate::output::{count, print, render, warn};
 use crate::query::with_query;
+use crate::waiting::Waiting;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two lines about the progress.
@@ -43,7 +44,7 @@ pub(super) fn wait(
         RolloutQuery { registry: args.registry(), image: image.clone(), connected_only: *connected_only };
     let (started, mut shown, mut client) =
         (Instant::now(), Instant::now(), args.client()?.without_progress());
-    let mut last: Option<Rollout> = None;
+    let (mut last, mut waiting) = (None::<Rollout>, Waiting::new());
     loop {
         let answer = client.get_if_available::<Rollout>(&with_query("rollouts/show", &query));
         if answer.is_err() && query.image != *image {
@@ -52,7 +53,7 @@ pub(super) fn wait(
                 query.image
             ));
         }
-        let state = match answer? {
+        let (state, awaited) = match answer? {
             Ok(rollout) => {
                 let is_first = last.is_none();
                 let rollout = last.insert(Rollout { image: image.clone(), ..rollout });
@@ -68,12 +69,14 @@ pub(super) fn wait(
                 if rollout.sites > 0 && rollout.complete_sites * 100 >= rollout.sites * min_percent {
                     return Ok(render(args.options.output, &*rollout, describe));
                 }
-                headline(rollout)
+                let lines = describe(rollout);
+                let lines = Vec::from_iter(lines.lines().map(str::trim)).join("; ");
+                (headline(rollout), Some(format!("the sites: {lines}")))
             }
             Err(error) => {
                 // Another address of the cluster may answer.
                 client = args.client().map_or(client, |other| other.without_progress());
-                error.to_string()
+                (error.to_string(), None)
             }
         };
         let Some(left) = timeout.checked_sub(started.elapsed()) else {
@@ -84,7 +87,11 @@ pub(super) fn wait(
             shown = Instant::now();
             warn(&state);
         }
-        std::thread::sleep(left.min(POLL_INTERVAL));
+        match awaited {
+            Some(awaited) => waiting.sleep(&client, &awaited, left.min(POLL_INTERVAL)),
+            // The node would not send its status either.
+            None => std::thread::sleep(left.min(POLL_INTERVAL)),
+        }
     }
 }
 

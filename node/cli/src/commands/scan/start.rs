@@ -12,6 +12,7 @@ use crate::commands::finding_filter::FindingFilter;
 use crate::commands::findings::{list, name, show};
 use crate::commands::registry_args::{RegistryArgs, images};
 use crate::output::{print, render, warn};
+use crate::waiting::Waiting;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time to wait for the end of a scan.
@@ -115,7 +116,7 @@ fn request_scan(client: &Client, args: &RegistryArgs, image: &str) -> Result<(),
 }
 
 fn wait_for_scan(client: &Client, args: &RegistryArgs, image: &str) -> Result<ScanResult, ClientError> {
-    let began = Instant::now();
+    let (began, mut waiting) = (Instant::now(), Waiting::new());
     loop {
         let result = findings(client, args, image)?;
         if result.scan.status != "IN_PROGRESS" {
@@ -124,7 +125,7 @@ fn wait_for_scan(client: &Client, args: &RegistryArgs, image: &str) -> Result<Sc
         if began.elapsed() > SCAN_TIMEOUT {
             return Err(ClientError::Timeout(result.scan.description));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        waiting.sleep(client, &format!("the scan of {image}: {}", result.scan.description), POLL_INTERVAL);
     }
 }
 

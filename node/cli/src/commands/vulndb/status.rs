@@ -10,6 +10,7 @@ use proto::advisory_source::Feed;
 use crate::client::{Client, ClientError};
 use crate::output::{Format, bytes, columns, format_time, or_dash, print, printable, render};
 use crate::progress::WaitIndicator;
+use crate::waiting::Waiting;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time to wait for the end of an update.
@@ -22,15 +23,16 @@ pub(in crate::commands) fn wait_for_update(
     format: Format,
     intro: &str,
 ) -> Result<String, ClientError> {
-    let (began, waiting) = (Instant::now(), WaitIndicator::start("the update"));
+    let (began, indicator, mut waiting) =
+        (Instant::now(), WaitIndicator::start("the update"), Waiting::new());
     while status.is_running {
         if began.elapsed() > UPDATE_TIMEOUT {
             return Err(ClientError::Timeout("the update".to_owned()));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        waiting.sleep(client, "the update of the vulnerability data", POLL_INTERVAL);
         status = client.get("advisories/updates")?;
     }
-    drop(waiting);
+    drop(indicator);
     let advisories: Advisories = client.get("advisories")?;
     let text = render(format, &advisories, |advisories| intro.to_owned() + &show(advisories));
     let failed = status.sources.iter().filter(|source| source.failure.is_some());
