@@ -52,6 +52,12 @@ impl ExceededQuota {
     }
 }
 
+/// Returns the option that an advised command needs for a registry other than the default one.
+fn registry_option(reader: &StateReader, registry: &RegistryId) -> Result<String, StateError<StorageError>> {
+    let is_default = state::cluster::cluster(reader)?.is_some_and(|cluster| cluster.registry == *registry);
+    Ok(if is_default { String::new() } else { format!(" --registry {registry}") })
+}
+
 /// `repositories` is a word for a shell.
 fn raising_command(
     reader: &StateReader,
@@ -59,10 +65,8 @@ fn raising_command(
     quota: Quota,
     repositories: Option<String>,
 ) -> Result<String, StateError<StorageError>> {
-    let mut command = format!("shoal quota set {quota} LIMIT");
-    if state::cluster::cluster(reader)?.is_none_or(|cluster| cluster.registry != *registry) {
-        command.push_str(&format!(" --registry {registry}"));
-    }
+    let registry = registry_option(reader, registry)?;
+    let mut command = format!("shoal quota set {quota} LIMIT{registry}");
     if let Some(repositories) = repositories {
         command.push_str(&format!(" --repository {repositories}"));
     }
@@ -99,9 +103,10 @@ pub fn exceeded_quota(
     // The trash of any repository counts for the registry.
     if quota == Quota::Bytes || (quota == Quota::RepositoryBytes && has_trash) {
         let name = if has_trash { repository.name.as_str() } else { "REPOSITORY" };
+        let registry = registry_option(&reader, &repository.registry)?;
         exceeded.trash = format!(
-            "; deleted images count while they are in the trash: `shoal image trash {name}` lists them, and \
-             `shoal image delete {name}@DIGEST --permanent` removes one"
+            "; deleted images count while they are in the trash: `shoal image trash {name}{registry}` lists them, \
+             and `shoal image delete {name}@DIGEST --permanent{registry}` removes one"
         );
     }
     Ok(exceeded)

@@ -2,6 +2,7 @@
 //! input.
 
 mod access;
+mod advice;
 mod compatibility;
 mod input;
 mod login;

@@ -164,9 +164,10 @@ fn copy(args: CopyArgs, removes: bool) -> Result<String, ClientError> {
 fn send_copy(client: &Client, request: &ImageCopyRequest) -> Result<ImageCopied, ClientError> {
     let copied: ImageCopied = client.post_until_done("copies", request)?;
     if copied.is_stale {
-        let from = &request.from;
+        let (from, registry) =
+            (&request.from, super::registry_args::registry_option(request.registry.as_deref()));
         warn(&format!(
-            "copied the cached image of {from}, which may be out of date: `shoal cache refresh {from}` says why"
+            "copied the cached image of {from}, which may be out of date: `shoal cache refresh {from}{registry}` says why"
         ));
     }
     for digest in &copied.left_out {

@@ -158,8 +158,8 @@ fn show(repositories: &RepositoriesArgs) -> Result<String, ClientError> {
     let (args, client) = (&repositories.args, repositories.args.client()?);
     if !repositories.is_pattern() {
         let info: LifecyclePolicyInfo = client.get(&policy_path(args, &repositories.pattern))?;
-        let document = document(&info)?;
-        return Ok(render(args.options.output, &document, |_| describe(&info)));
+        let document = document(&info, args)?;
+        return Ok(render(args.options.output, &document, |_| describe(&info, args)));
     }
     let mut policies: Vec<LifecyclePolicyInfo> = Vec::new();
     let (names, patterns) = repositories.with_patterns(&client)?;
@@ -170,25 +170,26 @@ fn show(repositories: &RepositoriesArgs) -> Result<String, ClientError> {
         .iter()
         .map(|(pattern, policy)| format!("New repositories like {pattern}\n{}", describe_document(policy)));
     Ok(render(args.options.output, &policies, |policies| {
-        policies.iter().map(describe).chain(later).collect()
+        policies.iter().map(|info| describe(info, args)).chain(later).collect()
     }))
 }
 
 /// Parses the policy document as it was set.
-fn document(info: &LifecyclePolicyInfo) -> Result<Value, ClientError> {
+fn document(info: &LifecyclePolicyInfo, args: &RegistryArgs) -> Result<Value, ClientError> {
     let document = info.policy.as_deref().and_then(|text| serde_json::from_str(text).ok());
-    document.ok_or_else(|| ClientError::refused(without_policy(&info.repository)))
+    document.ok_or_else(|| ClientError::refused(without_policy(&info.repository, args)))
 }
 
-fn without_policy(repository: &str) -> String {
+fn without_policy(repository: &str, args: &RegistryArgs) -> String {
+    let registry = args.option();
     format!(
-        "{repository} has no lifecycle policy: `shoal lifecycle set {repository} --keep-last 10` sets one"
+        "{repository} has no lifecycle policy: `shoal lifecycle set {repository} --keep-last 10{registry}` sets one"
     )
 }
 
-fn describe(info: &LifecyclePolicyInfo) -> String {
+fn describe(info: &LifecyclePolicyInfo, args: &RegistryArgs) -> String {
     let LifecyclePolicyInfo { repository, policy, last_run_ms, next_run_ms } = info;
-    let Some(policy) = policy else { return format!("{}\n", without_policy(repository)) };
+    let Some(policy) = policy else { return format!("{}\n", without_policy(repository, args)) };
     let rules = describe_document(policy);
     let run = |name: &str, ms: &Option<u64>| ms.map(|ms| format!("  {name} run: {}\n", format_time(ms)));
     let runs = [run("Last", last_run_ms), run("Next", next_run_ms)];

@@ -46,7 +46,7 @@ pub(super) fn delete(delete: DeleteArgs) -> Result<String, ClientError> {
     // A push may move a tag before the user confirms. The request names the planned digest, so that the server then
     // deletes nothing.
     let text = |done: &Vec<ImageDeletion>| -> String {
-        images.iter().zip(done).map(|(image, deletion)| done_text(image, deletion)).collect()
+        images.iter().zip(done).map(|(image, deletion)| done_text(image, deletion, &args.option())).collect()
     };
     let mut done = Vec::new();
     for (image, plan) in images.iter().zip(&plans) {
@@ -86,7 +86,7 @@ fn planned_text(image: &str, deletion: &ImageDeletion) -> String {
     }
 }
 
-fn done_text(image: &str, deletion: &ImageDeletion) -> String {
+fn done_text(image: &str, deletion: &ImageDeletion, registry: &str) -> String {
     let ImageDeletion { repository, digest, remaining_tags, restorable_until_ms, freed, .. } = deletion;
     if !remaining_tags.is_empty() {
         return format!("{image} was removed. The image keeps the tags {}\n", remaining_tags.join(", "));
@@ -99,7 +99,9 @@ fn done_text(image: &str, deletion: &ImageDeletion) -> String {
     match restorable_until_ms {
         Some(until_ms) => {
             let until = format_time(*until_ms);
-            format!("{space}\nTo restore it until {until}: shoal image undo {repository}@{digest}\n")
+            format!(
+                "{space}\nTo restore it until {until}: shoal image undo {repository}@{digest}{registry}\n"
+            )
         }
         None => format!("{space}, or an hour after the push with `shoal gc run --now`\n"),
     }

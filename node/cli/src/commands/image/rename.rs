@@ -8,7 +8,7 @@ use proto::role::Role;
 
 use super::send_copy;
 use crate::client::Client;
-use crate::commands::registry_args::images;
+use crate::commands::registry_args::{images, registry_option};
 use crate::error::ClientError;
 
 /// Moves the images one by one, the oldest first. Stops at the first that stays; the same command then continues.
@@ -34,8 +34,9 @@ pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Ve
         let names = Vec::from_iter(next_names(&left).filter(|name| tried.insert(name.clone())));
         if names.is_empty() {
             let (count, digest) = (left.len(), &first.digest);
+            let registry = registry_option(request.registry.as_deref());
             return Err(ClientError::refused(format!(
-                "{count} manifests stay in {from}, such as {digest}: `shoal image list {from} --parts` shows them"
+                "{count} manifests stay in {from}, such as {digest}: `shoal image list {from} --parts{registry}` shows them"
             )));
         }
         for name in names {
@@ -88,11 +89,15 @@ fn next_names(newest_first: &[ImageInfo]) -> impl Iterator<Item = String> {
     )
 }
 
-pub(super) fn text(ImageCopyRequest { from, to, .. }: &ImageCopyRequest, moved: &[ImageCopied]) -> String {
+pub(super) fn text(
+    ImageCopyRequest { from, to, registry, .. }: &ImageCopyRequest,
+    moved: &[ImageCopied],
+) -> String {
+    let registry = registry_option(registry.as_deref());
     let lines: String =
         moved.iter().map(|copied| format!("{} is {}\n", copied.image, copied.digest)).collect();
     format!(
         "{lines}{from} has no images now. It keeps its settings and policies, which {to} did not get: compare them \
-         before `shoal repo delete {from}`\n"
+         before `shoal repo delete {from}{registry}`\n"
     )
 }

@@ -137,12 +137,13 @@ pub(super) fn run(set: SetArgs, unset: Option<UnsetArgs>) -> Result<String, Clie
         return waiting.report_pass(&waiting.wait_for_pass(&client, import.now_ms)?);
     }
     Ok(change.render(&set.args.options, &changed, |ImportInfo { name, settings, .. }| {
+        let registry = set.args.option();
         let next = if settings.is_move() {
-            format!(" Clients can use this registry now; end the move with `shoal import finish {name}`.")
+            format!(" Clients can use this registry now; end the move with `shoal import finish {name}{registry}`.")
         } else {
             String::new()
         };
-        format!("{name} copies the images of {}: see `shoal import list`.{next}\n", settings.url)
+        format!("{name} copies the images of {}: see `shoal import list{registry}`.{next}\n", settings.url)
     }))
 }
 

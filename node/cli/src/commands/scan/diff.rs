@@ -131,9 +131,9 @@ fn counted_findings(
     let message = || format!("{}: {}", image_name(image), result.scan.description);
     let report = result.report.as_ref().ok_or_else(|| ClientError::refused(message()))?;
     if report.coverage.gaps().next().is_some() {
-        let name = image_name(image);
+        let (name, registry) = (image_name(image), args.option());
         warn(&format!(
-            "{name} was not scanned completely, so it may have more findings: see `shoal scan show {name}`"
+            "{name} was not scanned completely, so it may have more findings: see `shoal scan show {name}{registry}`"
         ));
     }
     let counted = report.findings.iter().filter(|finding| finding.is_counted());
