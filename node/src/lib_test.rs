@@ -1,3 +1,8 @@
+#[path = "lib_test/advice_test.rs"]
+mod advice;
+#[path = "lib_test/texts_test.rs"]
+mod texts;
+
 use clap::CommandFactory as _;
 
 use super::*;
