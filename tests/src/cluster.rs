@@ -220,7 +220,8 @@ pub fn run_shoal(node: &Server, arguments: &[&str]) -> Output {
         panic!("{error:#}");
     }
     let mut command = Command::new(shoal_binary());
-    command.args(arguments).arg("--url").arg(node.url()).arg("--password-file").arg(password);
+    let (options, rest) = arguments.split_at(arguments.iter().take_while(|word| **word != "--").count());
+    command.args(options).arg("--url").arg(node.url()).arg("--password-file").arg(password).args(rest);
     let mut result = None;
     // After a timeout, the caller gets the last result.
     let _ = try_wait_for("a leader", ELECTION_TIMEOUT, || {

@@ -3,6 +3,7 @@
 //! Only the tests in `tests/` use this crate. Functions therefore panic when a step fails, which fails the test.
 #![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
+pub mod advice;
 pub mod amazon;
 pub mod balancer;
 pub mod blob_files;

@@ -1,6 +1,7 @@
 //! Checks the structure of the source code: which modules of `node` use which others, where the storage engine is used,
 //! and the licences of all dependencies.
 
+mod advice;
 mod module_order;
 mod wall_clock;
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tests::advice::{problem, run_advice, wait_for_problem};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::http::Client;
 use tests::issuer::now_s;
@@ -23,10 +24,6 @@ fn days_ahead(node: &Server, tag: &str) -> u64 {
     let date = httpdate::parse_http_date(response.header("last-modified").expect("a date")).expect("a date");
     (date.duration_since(std::time::UNIX_EPOCH).expect("a time").as_secs() + 3600).saturating_sub(now_s())
         / 86_400
-}
-
-fn is_ahead(node: &Server) -> bool {
-    node.status()["problems"].to_string().contains("shoal time repair")
 }
 
 #[test]
@@ -60,11 +57,12 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     let key = SigningClient::new(&shoal(nodes[0], "access-key create"));
     let session = key.with_clock_ahead(Duration::from_secs(365 * 86_400)).session(nodes[0].host());
     set_all("+0");
-    wait_until("the problem", CLUSTER_TIMEOUT, || is_ahead(nodes[0]));
+    wait_for_problem(nodes[0], "time-ahead");
     shoal(nodes[0], "gc run");
-    assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_u64());
+    let repaired = run_advice(nodes[1], "time-ahead", &["--json"]);
+    assert!(serde_json::from_str::<Value>(&repaired).expect("JSON")["set_back_ms"].is_u64());
     assert!(shoal(nodes[0], "image trash team/old").to_string().contains(&deleted.digest));
-    assert!(!is_ahead(nodes[0]));
+    assert_eq!(problem(nodes[0], "time-ahead"), None);
     wait_for_status(200);
     assert_eq!(days_ahead(nodes[2], "third"), 0);
     // It would otherwise last for a year.

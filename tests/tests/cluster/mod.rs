@@ -3,6 +3,7 @@
 
 mod access_keys;
 mod addresses;
+mod advice;
 mod anywhere;
 mod backup;
 mod backup_schedule;

@@ -11,7 +11,7 @@ use tests::{Server, wait_until};
 const STORED_LOCALLY_WARNING: &str = "299 - \"stored at this site only\"";
 
 /// Starts an edge whose outbox holds `size`. Its login may only push to repositories below `team/`.
-fn edge(cluster: &mut Cluster, size: &str) -> Server {
+pub(super) fn edge(cluster: &mut Cluster, size: &str) -> Server {
     let node = &cluster.nodes[0];
     let policy = write_file(node, "narrow", &allow("ecr:*", "arn:aws:ecr:*:*:repository/team/*"));
     let robot = ["robot", "create", "outbox", "--policy", &policy, "--output", "json"];

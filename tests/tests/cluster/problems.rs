@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use proto::wire::peer::{JoinRequest, join_reply::Outcome};
 use serde_json::Value;
+use tests::advice::{follow_advice, problem, run_advice, wait_for_problem, wait_for_solution};
 use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
 use tests::content::sha256;
@@ -25,22 +26,6 @@ const LEFT_BYTES: u64 = 40 << 20;
 /// Returns the problems that `node` reports. `None`: it does not respond.
 fn problems(node: &Server) -> Option<Vec<Value>> {
     node.try_status().ok()?["problems"].as_array().cloned()
-}
-
-/// Returns the problem of this kind that `node` reports.
-fn problem(node: &Server, kind: &str) -> Option<Value> {
-    problems(node)?.into_iter().find(|problem| problem["kind"] == kind)
-}
-
-fn wait_for_problem(node: &Server, kind: &str) -> Value {
-    wait_for(kind, CLUSTER_TIMEOUT, || problem(node, kind).ok_or("no such problem"))
-}
-
-fn wait_for_solution(node: &Server, kind: &str) {
-    wait_until(&format!("{kind} to be solved"), 2 * CLUSTER_TIMEOUT, || {
-        // Without a response, nothing is solved.
-        node_id(node).is_some() && problem(node, kind).is_none()
-    });
 }
 
 fn has_metric(node: &Server, kind: &str, count: u32) -> bool {
@@ -110,7 +95,8 @@ fn a_blob_without_a_good_copy_is_a_problem_until_it_is_pushed_again() {
     fs::remove_file(blob_file(&node.data_dir(), &digest).expect("a copy")).expect("removed");
     let path = format!("/v2/team/app/blobs/{digest}");
     wait_until("the loss to be noticed", CLUSTER_TIMEOUT, || node.root().get(&path).send().status == 503);
-    assert_eq!(wait_for_problem(node, "damaged-blobs")["command"], "shoal blob damaged");
+    let listed = run_advice(node, "damaged-blobs", &[]);
+    assert!(listed.contains(&digest) && listed.contains("team/app"), "{listed}");
     node.root().push_blob("team/app", content);
     wait_for_solution(node, "damaged-blobs");
 }
@@ -223,12 +209,9 @@ fn a_failed_job_is_a_problem_until_it_succeeds() {
     let url = format!("http://{}/", receiver.host());
     assert!(run_shoal(node, &["webhook", "set", "chat", &url]).status.success());
     node.root().push_image("team/app", "v1");
-    let failed = wait_for_problem(node, "failed-job");
-    let name = failed["subject"].as_str().expect("a job");
-    assert_eq!(failed["command"], format!("shoal job run '{name}'"));
+    wait_for_problem(node, "failed-job");
     is_broken.store(false, Relaxed);
-    assert!(run_shoal(node, &["job", "run", name, "--wait"]).status.success());
-    wait_for_solution(node, "failed-job");
+    follow_advice(node, "failed-job");
 }
 
 #[test]
@@ -253,11 +236,10 @@ fn an_overdue_backup_is_a_problem_until_there_is_one() {
     clock::set(&clock, "+3h");
     // The time of the cluster advances with its next change.
     assert!(run_shoal(node, &["repo", "create", "team/app"]).status.success());
-    assert_eq!(wait_for_problem(node, "old-backup")["command"], "shoal job run backup");
+    wait_for_problem(node, "old-backup");
     fs::remove_file(&target).expect("removed");
     fs::rename(&moved, &target).expect("moved");
-    assert!(run_shoal(node, &["job", "run", "backup", "--wait"]).status.success());
-    wait_for_solution(node, "old-backup");
+    follow_advice(node, "old-backup");
 }
 
 #[test]

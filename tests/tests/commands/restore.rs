@@ -1,6 +1,7 @@
 //! Tests that a restored cluster waits, and that all places agree on its health.
 
 use serde_json::Value;
+use tests::advice::follow_advice;
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::console::sign_in_at;
 use tests::mock_server::{MockServer, respond};
@@ -67,7 +68,7 @@ fn a_restored_cluster_waits_until_it_is_told_to_replace_the_old_one() {
     wait_for_health(&node, "Degraded");
     assert!(other.root().has_manifest("team/app", "v1") && receiver.requests().is_empty());
 
-    assert_eq!(new.say("backup resume").lines().count(), 4);
+    assert_eq!(follow_advice(&node, "paused-by-restore").lines().count(), 4);
     assert_eq!(paused(), 1, "a person has paused that one");
     wait_until("the deletion is sent", CLUSTER_TIMEOUT, || {
         !other.root().has_manifest("team/app", "v1") && !receiver.requests().is_empty()

@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use tests::advice::{run_advice, wait_for_problem, wait_for_solution};
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::sha256;
 use tests::{Server, wait_until};
@@ -58,24 +59,20 @@ fn a_stored_policy_spares_images_tagged_with_their_digest_until_it_is_set_again(
 fn a_stored_gate_passes_unsigned_json_until_it_is_set_again() {
     let directory = unpack(LEVEL_14, "data");
     let server = open(&directory);
-    let problem = || {
-        let status = result_of(&server, &["status"]);
-        let problems = status["problems"].as_array().expect("problems");
-        problems.iter().find(|problem| problem["kind"] == "gate-passes-unsigned-json").cloned()
-    };
     let assert_blob = |repository: &str, content: &str, status: u16| {
         let target = format!("/v2/gated/{repository}/blobs/{}", sha256(content.as_bytes()));
         server.root().get(target).send_until_available().assert_status(status);
     };
     let (settings, sbom) = (r#"{"replicas": 3}"#, r#"{"spdxVersion": "SPDX-2.3"}"#);
-    let found = problem().expect("a problem of the gate").to_string();
+    let found = wait_for_problem(&server, "gate-passes-unsigned-json").to_string();
     assert!(found.contains("gated/*"), "the gate is not named: {found}");
     assert_blob("unsigned/artifacts", settings, 200);
 
+    assert!(run_advice(&server, "gate-passes-unsigned-json", &[]).contains("gated/*"));
     let key = directory.path().join("release.pub");
     fs::write(&key, text(&expected(LEVEL_14)["key"])).expect("a file");
     run(&server, &["gate", "set", "gated/*", "--key", &key.display().to_string()]);
-    wait_until("the problem to be solved", CLUSTER_TIMEOUT, || problem().is_none());
+    wait_for_solution(&server, "gate-passes-unsigned-json");
     assert_blob("unsigned/artifacts", settings, 403);
     assert_blob("signed/artifacts", settings, 200);
     assert_blob("unsigned/attached", sbom, 200);

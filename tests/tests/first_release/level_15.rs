@@ -3,12 +3,13 @@
 use std::process::Command;
 
 use serde_json::Value;
+use tests::advice::follow_advice;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::http::Client;
 use tests::issuer::now_s;
 use tests::process::run_command;
 use tests::server::shoal_binary;
-use tests::{Server, wait::wait_for};
+use tests::{Server, clock, wait::wait_for};
 
 use crate::first_release::{LEVEL_15, assert_same_responses, expected, run, start, text, unpack};
 
@@ -48,6 +49,22 @@ fn logins_and_settings_stay_as_they_are() {
         notes.trim().split_once("the robot nightly stops; to give it to a team: shoal ").expect("a note");
     run(&server, &command.split(' ').collect::<Vec<_>>());
     robot.push_image("payments/api", "v3");
+}
+
+#[test]
+#[ignore = "needs faketime: tests/run"]
+fn the_advice_ends_the_problems_of_a_user_who_no_longer_signs_in() {
+    let directory = unpack(LEVEL_15, "data");
+    let (mut server, file) =
+        (start(Some(directory.path().join("data")), &[]), directory.path().join("clock"));
+    end_of_password(&server);
+    run(&server, &["robot", "create", "ci", "--of", "bob", "--pull", "payments/*"]);
+    clock::set(&file, "+0");
+    clock::use_clock_file(server.options_mut(), &file);
+    server.restart();
+    clock::advance(&server, &file, "+85d");
+    assert!(follow_advice(&server, "robot-expires").contains("payments/*"), "the token goes to the team");
+    follow_advice(&server, "password-expires");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests the data of format level 9.
 
+use tests::advice::follow_advice;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, free_port, run_shoal};
 use tests::file_search::{is_in_files, password_hashes};
 use tests::http::Client;
@@ -47,13 +48,11 @@ fn a_stored_gate_passes_unrated_findings_until_its_operator_decides() {
     let directory = unpack(LEVEL_9, "data");
     let server = start(Some(directory.path().join("data")), &[]);
     let get = |path: &str| server.root().get(format!("/api/v1/{path}")).send_until_available();
-    let (before, advice) = (get("gates").json()["gates"][0].clone(), "shoal gate unrated 'prod/*' high");
+    let before = get("gates").json()["gates"][0].clone();
     assert_eq!(before["unrated"], "UNDEFINED");
-    assert!(get("status").text().contains(advice));
-    run(&server, &["gate", "unrated", "prod/*", "high"]);
+    follow_advice(&server, "gate-passes-unrated");
     let after = get("gates").json()["gates"][0].clone();
     assert_eq!((&after["unrated"], &after["gate"]), (&"HIGH".into(), &before["gate"]));
-    assert!(!get("status").text().contains(advice));
 }
 
 #[test]

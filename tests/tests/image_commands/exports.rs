@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tests::advice::{run_advice, wait_for_solution};
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::{descriptor, image, index, json_bytes, media_type, sha256, unique_bytes};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
@@ -239,4 +240,7 @@ fn an_eviction_deletes_no_exported_copy_and_a_cache_without_room_is_a_problem() 
     wait_until("the problem", CLUSTER_TIMEOUT, || {
         status(&node).contains(&format!("{} stays because", new.digest))
     });
+    assert!(run_advice(&node, "cache-full", &[]).contains("images-per-repository"));
+    run(&node, &["quota", "set", "images-per-repository", "2"]);
+    wait_for_solution(&node, "cache-full");
 }

@@ -4,6 +4,7 @@ use std::ops::Deref;
 
 use serde_json::json;
 use tempfile::TempDir;
+use tests::advice::{follow_advice, wait_for_problem};
 use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::console::{plain_text, sign_in_at};
@@ -181,16 +182,8 @@ fn a_tag_whose_images_upstream_deletes_too_early_is_a_problem_until_the_advice_i
     }
     assert_serves(&cache.root(0), "nightly", &first);
     cache.pass(2);
-    let advice = || {
-        let status = cache.node().status();
-        let problem =
-            status["problems"].as_array()?.iter().find(|problem| problem["kind"] == "cool-down-stuck")?;
-        Some(problem["command"].as_str()?.strip_prefix("shoal ")?.to_owned())
-    };
-    wait_until("the problem", CLUSTER_TIMEOUT, || advice().is_some());
-    cache.run(&advice().expect("a command"));
+    follow_advice(cache.node(), "cool-down-stuck");
     assert_serves(&cache.root(0), "nightly", &newest);
-    wait_until("the problem to end", CLUSTER_TIMEOUT, || advice().is_none());
 }
 
 #[test]
@@ -304,11 +297,10 @@ fn a_cache_stops_after_a_hundred_deletions_until_an_operator_confirms() {
     cache.run("cache update hub --when-deleted delete");
     wait_until("the first 404s", CLUSTER_TIMEOUT, || cache.count("deleted") == 102);
     cache.pass(2);
-    let has_stopped = || cache.node().status()["problems"].to_string().contains("cache-deletions-stopped");
-    wait_until("the problem", CLUSTER_TIMEOUT, has_stopped);
+    wait_for_problem(cache.node(), "cache-deletions-stopped");
     assert_eq!(cache.count("deleted"), 2);
-    cache.run("cache update hub --when-deleted delete");
-    wait_until("the other deletions", CLUSTER_TIMEOUT, || cache.count("deleted") == 0 && !has_stopped());
+    follow_advice(cache.node(), "cache-deletions-stopped");
+    wait_until("the other deletions", CLUSTER_TIMEOUT, || cache.count("deleted") == 0);
 }
 
 #[test]

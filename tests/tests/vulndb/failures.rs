@@ -1,6 +1,7 @@
 //! Tests sources that fail: their earlier data stays in use, and the status says why.
 
 use serde_json::json;
+use tests::advice::follow_advice;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::feeds::{EPSS, Fault, KEV, advisory, gzip, kev_catalog, zip_of};
 use tests::wait::{wait_for, wait_until};
@@ -69,8 +70,7 @@ fn a_source_that_fails_keeps_its_data_and_is_named() {
     }
     wait_for_pull(&node.root(), "java/app", Some(LOG4SHELL));
     assert!(node.root().get("/metrics").send().text().contains("shoal_vulndb_failed_sources 3"));
-    shoal(&node, &["vulndb", "update"]);
-    assert!(!problems(&node).contains("failed-source"));
+    follow_advice(&node, "failed-source");
 
     feeds.publish_feeds(&exploited[1..], &[]);
     shoal(&node, &["vulndb", "update", "--force"]);

@@ -1,5 +1,6 @@
 //! Tests `shoal scan enable` and the updates of advisories, against a server with the published formats only.
 
+mod advice;
 mod failures;
 mod offline;
 mod reports;

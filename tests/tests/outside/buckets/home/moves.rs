@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::json;
+use tests::advice::follow_advice;
 use tests::amazon::access_key;
 use tests::bucket_server::{BucketServer, KEY_ID, SECRET};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
@@ -72,7 +73,7 @@ fn images_users_and_access_keys_survive_the_loss_of_all_disks() {
     alice.post("/api/v1/bucket/take-over").send().assert_status(403);
     signed.call(restored.host(), "DescribeRepositories", &json!({})).assert_status(200);
 
-    run(&restored, &["bucket", "take-over"]);
+    follow_advice(&restored, "bucket-read-only");
     run(&rehearsal, &["bucket", "take-over"]);
     wait_for_problem(&restored, "has taken the bucket over");
     run(&rehearsal, &["job", "run", "bucket-backup", "--wait", "--fail"]);
