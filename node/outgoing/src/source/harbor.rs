@@ -6,7 +6,7 @@ use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{SourceTimes, parse_time};
 use proto::name::RepositoryName;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::{PartialList, SourceClient, SourceImage, encoded, last_pull, namespaces};
@@ -90,9 +90,15 @@ pub struct Rule {
 pub struct Selector {
     pub kind: String,
     pub decoration: String,
+    /// Harbor leaves an empty pattern out. In a selector of the kind `doublestar`, it matches every name.
+    #[serde(default, deserialize_with = "text_or_null")]
     pub pattern: String,
     /// JSON, such as `{"untagged":true}`.
     pub extras: Option<String>,
+}
+
+fn text_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -67,6 +67,16 @@ fn harbor_leaves_repositories_without_a_rule_alone() {
 }
 
 #[test]
+fn a_selector_of_harbor_without_a_pattern_matches_every_name() {
+    let mut rule = harbor_rule("latestPushedK", 1, "", "");
+    rule["tag_selectors"] = json!([{"kind": "doublestar", "decoration": "matches"}, {"kind": "label", "decoration": "withLabels"}]);
+    rule["scope_selectors"]["repository"][0]["pattern"] = Value::Null;
+    assert_eq!(deleted(of_harbor(&harbor(&[rule.clone()]), &[], "a/b"), &[("v1", 9), ("v2", 8)]), ["v1"]);
+    rule["scope_selectors"]["repository"][0]["decoration"] = "repoExcludes".into();
+    assert_eq!(of_harbor(&harbor(&[rule]), &[], "a/b"), Ok(None));
+}
+
+#[test]
 fn one_untranslatable_rule_of_harbor_prevents_the_policy() {
     let mut excluding = harbor_rule("always", 0, "dev-*", "**");
     excluding["tag_selectors"][0]["decoration"] = "excludes".into();
