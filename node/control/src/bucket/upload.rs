@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use blobs::{BlobCopy, BlobError, PieceHasher, Reader};
+use bytes::Bytes;
 use cluster_core::command::{BucketCommand, Command, Response};
 use copies::bucket::{Connection, ObjectError};
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
+use outgoing::BucketError;
 use parking_lot::Mutex;
 use proto::blob::leaf_count;
 use proto::bucket::layout::{blob_object, pieces_object};
@@ -63,7 +65,10 @@ impl Upload {
             self.store(&reader.map_err(RegistryError::from)?).await?;
         } else {
             if self.bucket.current.is_own
-                && matches!(self.bucket.object(self.copy).list().await, Err(ObjectError::Damaged(_)))
+                && matches!(
+                    self.bucket.object(self.copy).list().await,
+                    Err(ObjectError::Damaged(_) | ObjectError::Archived(_))
+                )
             {
                 self.rebuild_list().await?;
             }
@@ -83,7 +88,7 @@ impl Upload {
             (&self.bucket, (self.copy.digest, self.copy.generation));
         let list = reader.piece_list();
         if !list.is_empty() {
-            client.put(&pieces_object(&key), list.into()).await?;
+            self.put_list(list).await?;
         }
         if self.may_exist {
             match self.read_back().await {
@@ -95,7 +100,21 @@ impl Upload {
             self.pace(range.end - range.start).await;
             Ok::<_, JobError>(reader.read_all(range).await.map_err(RegistryError::from)?)
         };
-        client.upload(&blob_object(&key), self.copy.size, read).await?;
+        let name = blob_object(&key);
+        match client.upload(&name, self.copy.size, read).await {
+            Err(JobError::Bucket(BucketError::Archived(_))) => {
+                // The archived object could still be restored, so it goes only if all bytes here are right.
+                let verified = reader.verified_parts(0..self.copy.size).try_for_each(|_| async { Ok(()) });
+                verified.await.map_err(RegistryError::from)?;
+                // Another node may have replaced it meanwhile.
+                if home.has(&self.copy) {
+                    return Ok(());
+                }
+                self.delete_archived(&name).await?;
+                client.upload(&name, self.copy.size, read).await?;
+            }
+            uploaded => uploaded?,
+        }
         home.metrics.written_bytes.fetch_add(self.copy.size, Relaxed);
         // A bucket that has lately returned wrong bytes may do so for this object too.
         if !current.stored.checks_uploads || home.failure().is_some() {
@@ -113,9 +132,28 @@ impl Upload {
             tokio::task::block_in_place(|| hasher.update(&part, &mut list));
         }
         if hasher.finish(&mut list) == self.copy.pieces_root {
-            client.put(&pieces_object(&key), list.into()).await?;
+            self.put_list(list).await?;
         }
         Ok(())
+    }
+
+    /// Stores a piece list that the record's root has proved.
+    async fn put_list(&self, list: Vec<u8>) -> Result<(), JobError> {
+        let (client, name) = (&self.bucket.client, pieces_object(&(self.copy.digest, self.copy.generation)));
+        let list = Bytes::from(list);
+        match client.put(&name, list.clone()).await {
+            Err(BucketError::Archived(_)) => {
+                self.delete_archived(&name).await?;
+                Ok(client.put(&name, list).await?)
+            }
+            stored => Ok(stored?),
+        }
+    }
+
+    /// Makes way for a verified copy, because Azure refuses to overwrite an archived object.
+    async fn delete_archived(&self, name: &str) -> Result<(), JobError> {
+        self.bucket.check_owner().await?;
+        Ok(self.bucket.client.delete(name).await?)
     }
 
     async fn read_back(&self) -> Result<(), ObjectError> {

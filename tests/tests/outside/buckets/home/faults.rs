@@ -1,5 +1,6 @@
 //! Tests a bucket that fails: through a proxy in front of MinIO, and with objects that were changed or deleted.
 
+use std::collections::HashSet;
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -28,12 +29,14 @@ enum Fault {
     Stalls(&'static str),
     /// Requests with this method, and with this text in their path, get this error of S3.
     Refuses(&'static str, &'static str, &'static str, &'static str),
+    /// As in Azure, the objects of blobs can be neither read nor overwritten until they are deleted.
+    Archived,
 }
 
 fn proxy(server: &BucketServer) -> (Target, Arc<Mutex<Fault>>) {
     let (host, fault, count) =
         (server.host().to_owned(), Arc::new(Mutex::new(Fault::None)), AtomicUsize::new(0));
-    let shared = fault.clone();
+    let (shared, deleted) = (fault.clone(), Mutex::new(HashSet::new()));
     let proxy = MockServer::start(move |request, stream| {
         let (fault, mut request) = (*shared.lock(), request.clone());
         let is_hit = fault == Fault::Unreliable && request.target.contains("/blobs/sha256");
@@ -52,6 +55,14 @@ fn proxy(server: &BucketServer) -> (Target, Arc<Mutex<Fault>>) {
                     &[],
                     format!("<Error><Code>{code}</Code></Error>").as_bytes(),
                 );
+            }
+            (Fault::Archived, _) if request.method == "DELETE" => {
+                _ = deleted.lock().insert(request.target.clone())
+            }
+            (Fault::Archived, _)
+                if request.target.contains("/blobs/sha256") && !deleted.lock().contains(&request.target) =>
+            {
+                return respond(stream, "409 Conflict", &[], b"<Error><Code>BlobArchived</Code></Error>");
             }
             (Fault::Stalls(path), _) if is_read && request.target.contains(path) => {
                 return stream.read(&mut [0]).map(drop);
@@ -191,6 +202,20 @@ fn damaged_objects_are_replaced_from_a_disk_or_reported() {
     drop(server);
     run(node, &["bucket", "remove", "--accept-data-loss", "--yes"]);
     wait_for_status(node, "the losses", |status| status["blobs_damaged"] == 2);
+}
+
+#[test]
+fn an_archived_object_and_its_piece_list_are_replaced_before_an_eviction() {
+    let (server, fixture) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let ((target, fault), node) = (proxy(&server), fixture.node());
+    target.set_key(node, KEY_ID, SECRET);
+    run(node, &[&target.home_arguments()[..], &["--disk-copies", "1"]].concat());
+    let blob = push(node, 600_000);
+    wait_for_status(node, "the upload", |status| status["bucket"]["stored"]["blobs"] == 1);
+    *fault.lock() = Fault::Archived;
+    run(node, &["bucket", "update", "--disk-copies", "0"]);
+    wait_for_disk_copies(&fixture.cluster.nodes, &blob, 0);
+    assert_pulls(node, &blob);
 }
 
 #[test]
