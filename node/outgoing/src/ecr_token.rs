@@ -12,6 +12,7 @@ use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::amazon;
 use crate::bucket::{aws_role, role_failure};
 use crate::client::Client;
 use crate::login::{Login, MACHINE_ROLE_USER, SESSION_SEPARATOR, temporary_secret};
@@ -29,16 +30,6 @@ const MAX_RESPONSE_SIZE: usize = 16 << 20;
 const MISSING_PERMISSION: &str =
     "the access key lacks a permission: give it AmazonEC2ContainerRegistryReadOnly";
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
-/// Domains of registries with IPv4 only, which are also those of the API (botocore, `endpoints.json`).
-const DOMAINS: [&str; 7] = [
-    "amazonaws.com",
-    "amazonaws.com.cn",
-    "amazonaws.eu",
-    "c2s.ic.gov",
-    "cloud.adc-e.uk",
-    "csp.hci.ic.gov",
-    "sc2s.sgov.gov",
-];
 /// Domains of registries with IPv6, each with the domain of its API.
 const DUAL_STACK_DOMAINS: [(&str, &str); 3] = [
     ("on.aws", "api.aws"),
@@ -59,7 +50,7 @@ pub fn ecr_endpoint(host: &str) -> Option<(Region, String)> {
     let (region, domain) = rest.split_once('.')?;
     let is_account = account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit());
     let api_domain = match separator {
-        "." => DOMAINS.into_iter().find(|known| *known == domain),
+        "." => amazon::domains().find(|known| *known == domain),
         "-" => DUAL_STACK_DOMAINS.into_iter().find(|(known, _)| *known == domain).map(|(_, api)| api),
         _ => None,
     };

@@ -4,6 +4,7 @@
 //! read, and which hosts receive credentials. It is the only crate that uses `reqwest`. It knows nothing of this
 //! cluster's repositories.
 
+mod amazon;
 mod authorization;
 mod bucket;
 mod challenge;

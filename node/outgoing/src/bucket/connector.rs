@@ -13,6 +13,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse as StoreResponse,
     HttpResponseBody, HttpService,
 };
+use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, RANGE};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Method, StatusCode, Url};
 
@@ -55,13 +56,15 @@ pub(super) struct ErrorResponse {
     /// Name of the error, such as `NoSuchBucket`. May be empty, like the other texts.
     pub(super) code: String,
     pub(super) message: String,
+    /// Cause of the error. Google and Azure have one message for many causes.
+    pub(super) details: String,
     /// Region of the bucket.
     pub(super) region: String,
 }
 
 impl ErrorResponse {
-    fn describe(&self) -> String {
-        let details = [&self.code, &self.message].into_iter().filter(|text| !text.is_empty());
+    pub(super) fn describe(&self) -> String {
+        let details = [&self.code, &self.message, &self.details].into_iter().filter(|text| !text.is_empty());
         details.fold(self.status.to_string(), |text, detail| format!("{text}: {detail}"))
     }
 }
@@ -113,13 +116,15 @@ impl Connector {
     async fn exchange(&self, request: HttpRequest) -> Result<StoreResponse, FailureCause> {
         let is_list = is_list_query(request.uri().query().unwrap_or_default());
         let is_streamed = request.extensions().get::<Streamed>().is_some();
+        let range = request.headers().get(RANGE).cloned();
         let mut response = self.send(request).await.map_err(FailureCause::Connection)?;
         if is_streamed && response.status().is_success() {
             let broken = |error: reqwest::Error| {
                 let cause = FailureCause::Connection(error.into());
                 HttpError::new(HttpErrorKind::Unknown, RequestFailure { is_for_role: false, cause })
             };
-            return Ok(response.into_http().map(|body| HttpResponseBody::new(body.map_err(broken))));
+            let converted = response.into_http().map(|body| HttpResponseBody::new(body.map_err(broken)));
+            return Ok(whole_object_as_range(converted, range.as_ref()));
         }
         let body = read_body(&mut response).await.map_err(FailureCause::Connection)?;
         if !response.status().is_success() {
@@ -129,6 +134,7 @@ impl Connector {
                 status: response.status(),
                 code: element(&body, "Code"),
                 message: element(&body, "Message"),
+                details: element(&body, "Details") + &element(&body, "AuthenticationErrorDetail"),
                 region: region.map_or_else(|| element(&body, "Region"), printable),
             }));
         }
@@ -138,7 +144,7 @@ impl Connector {
         let mut converted = StoreResponse::new(body.into());
         *converted.status_mut() = response.status();
         *converted.headers_mut() = response.headers().clone();
-        Ok(converted)
+        Ok(whole_object_as_range(converted, range.as_ref()))
     }
 }
 
@@ -188,6 +194,23 @@ async fn read_body(response: &mut HttpResponse) -> Result<Bytes, OutgoingError> 
     Ok(body.freeze())
 }
 
+/// A server may answer 200 to a range that covers the whole object (RFC 9110 §14.2). The library takes only 206.
+fn whole_object_as_range(mut response: StoreResponse, range: Option<&HeaderValue>) -> StoreResponse {
+    let content_range = || {
+        let wanted: u64 = range?.to_str().ok()?.strip_prefix("bytes=0-")?.parse().ok()?;
+        let size: u64 = response.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
+        let last = size.checked_sub(1)?;
+        // A shorter object counts as damaged, so the page of a proxy must not pass for one.
+        let is_whole = last == wanted || (last < wanted && response.headers().contains_key(ETAG));
+        HeaderValue::try_from(format!("bytes 0-{last}/{size}")).ok().filter(|_| is_whole)
+    };
+    if let Some(content_range) = content_range().filter(|_| response.status() == StatusCode::OK) {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        response.headers_mut().insert(CONTENT_RANGE, content_range);
+    }
+    response
+}
+
 fn is_list_query(query: &str) -> bool {
     query.split('&').any(|parameter| matches!(parameter, "list-type=2" | "comp=list"))
 }
@@ -200,9 +223,9 @@ fn is_list_page(xml: &str) -> bool {
 }
 
 /// Returns the text of the first XML element with this name, or an empty text.
-fn element(xml: &str, name: &str) -> String {
+pub(super) fn element(xml: &str, name: &str) -> String {
     let content = xml.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<'));
-    printable(content.map_or("", |(content, _)| content))
+    printable(content.map_or("", |(content, _)| content.trim_start()))
 }
 
 /// Returns the beginning of the first line of a text from outside.
@@ -213,4 +236,26 @@ pub(super) fn printable(text: &str) -> String {
 fn with_sources(error: &(dyn std::error::Error + 'static)) -> String {
     let errors = std::iter::successors(Some(error), |error| error.source());
     errors.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use reqwest::header::{HeaderName, SERVER};
+
+    use super::*;
+
+    #[test]
+    fn a_whole_object_answers_only_a_range_that_covers_it() {
+        let answer = |range: &'static str, header: HeaderName| {
+            let response = http::Response::builder().header(CONTENT_LENGTH, 10).header(header, "1");
+            let response = response.body(Bytes::new().into()).expect("a response");
+            let response = whole_object_as_range(response, Some(&HeaderValue::from_static(range)));
+            response.headers().get(CONTENT_RANGE).filter(|_| response.status() == 206).cloned()
+        };
+        let whole = Some(HeaderValue::from_static("bytes 0-9/10"));
+        assert_eq!([answer("bytes=0-9", SERVER), answer("bytes=0-99", ETAG)], [whole.clone(), whole]);
+        for (range, header) in [("bytes=0-8", ETAG), ("bytes=1-9", ETAG), ("bytes=0-99", SERVER)] {
+            assert_eq!(answer(range, header), None, "{range}");
+        }
+    }
 }

@@ -9,6 +9,13 @@ use crate::reason::ServerReason;
 
 /// Permissions that S3 needs on the KMS key of a bucket. Its message names the one that is missing.
 const KMS_PERMISSIONS: [&str; 2] = ["kms:GenerateDataKey", "kms:Decrypt"];
+const S3_WRITE_PERMISSION: &str = "s3:PutObject";
+/// A denial does not say which condition of a policy the request has missed.
+const ENCRYPTION_ADVICE: &str = ". If a policy demands the header for server-side encryption, make that encryption \
+    the bucket's default, and allow s3:GetEncryptionConfiguration";
+const ENDPOINT_ADVICE: &str = "correct --endpoint, which names the server without the bucket";
+const MISSING_SCOPE: &str = "the access scopes of the machine do not allow the request: give it the scope \
+    cloud-platform or devstorage.read_write, or use a key";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
@@ -34,12 +41,16 @@ pub enum BucketError {
     #[error("the bucket received other bytes than were sent: check the network and the proxy")]
     WrongChecksum,
     /// Has the names of the missing permissions.
-    #[error("the bucket denies access: check the login, and allow it {}{}", .0.join(", "), .1)]
+    #[error("the bucket denies access: check the login, and allow it {}{}{}", .0.join(", "), .1, further_advice(.0))]
     Denied(Vec<&'static str>, ServerReason),
     #[error("the machine's role gives no credentials: give the machine or pod a role, or use a key ({0})")]
     NoRole(String),
     #[error("cannot {action} {object} in the bucket: {reason}")]
     Failed { action: &'static str, object: String, reason: String },
+}
+
+fn further_advice(permissions: &[&str]) -> &'static str {
+    if permissions.contains(&S3_WRITE_PERMISSION) { ENCRYPTION_ADVICE } else { "" }
 }
 
 /// Kind of request. Each needs another permission.
@@ -59,7 +70,7 @@ impl Operation {
         match (kind, self) {
             (S3, Self::List) => "s3:ListBucket",
             (S3, Self::Read) => "s3:GetObject",
-            (S3, Self::Write | Self::WriteParts) => "s3:PutObject",
+            (S3, Self::Write | Self::WriteParts) => S3_WRITE_PERMISSION,
             (S3, Self::AbortUpload) => "s3:AbortMultipartUpload",
             (S3, Self::Delete) => "s3:DeleteObject",
             (Google, Self::List) => "storage.objects.list",
@@ -103,12 +114,21 @@ impl Operation {
     }
 
     fn known_error(self, kind: BucketKind, object: &str, response: &ErrorResponse) -> Option<BucketError> {
-        let ErrorResponse { status, code, region, message } = response;
+        let ErrorResponse { status, code, region, message, details } = response;
         Some(match (status.as_u16(), code.as_str()) {
             (301 | 307, _) | (_, "AuthorizationHeaderMalformed") if !region.is_empty() => {
                 BucketError::OtherRegion(region.clone())
             }
             (_, "NoSuchBucket" | "ContainerNotFound") => BucketError::NoBucket,
+            // With the bucket's name in the endpoint, the server takes a list for a request about an object.
+            (404 | 405 | 501, _) | (400, "InvalidUri" | "InvalidRequest" | "InvalidArgument")
+                if self == Self::List =>
+            {
+                self.failed(
+                    object,
+                    format!("the server responds with {}; {ENDPOINT_ADVICE}", response.describe()),
+                )
+            }
             // A 404 without one of these codes may come from a proxy, and says nothing about the object.
             (404, "NoSuchKey" | "BlobNotFound") => BucketError::NoObject(object.to_owned()),
             (404, "NoSuchUpload") if self == Self::AbortUpload => BucketError::NoObject(object.to_owned()),
@@ -118,6 +138,12 @@ impl Operation {
             }
             (400, "BadDigest") => BucketError::WrongChecksum,
             (_, "RequestTimeTooSkewed") => BucketError::WrongClock,
+            (_, "AuthenticationFailed") if details.starts_with("Request date header") => {
+                BucketError::WrongClock
+            }
+            (403, _) if kind == BucketKind::Google && details.contains("scope(s)") => {
+                BucketError::Settings(MISSING_SCOPE)
+            }
             (
                 _,
                 "InvalidAccessKeyId"
@@ -126,9 +152,10 @@ impl Operation {
                 | "InvalidToken"
                 | "InvalidTokenId"
                 | "AuthenticationFailed",
-            ) => BucketError::WrongLogin(code.clone()),
-            (401, _) => BucketError::WrongLogin(status.to_string()),
+            ) => wrong_login(code, details),
+            (401, _) => wrong_login(&status.to_string(), details),
             (403, "AccessDenied" | "AuthorizationFailure" | "AuthorizationPermissionMismatch") => {
+                let message = if details.is_empty() { message } else { details };
                 let of_key = KMS_PERMISSIONS.into_iter().find(|permission| message.contains(permission));
                 let says_more = message.trim_end_matches('.') != "Access Denied";
                 let reason = ServerReason::new(if says_more { message } else { "" });
@@ -139,8 +166,14 @@ impl Operation {
     }
 }
 
-fn request_failure(error: &object_store::Error) -> Option<&RequestFailure> {
-    let mut sources = std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source());
+fn wrong_login(code: &str, details: &str) -> BucketError {
+    // For a wrong key, Azure quotes the signature of the request.
+    let is_shown = !details.is_empty() && !details.contains("MAC signature");
+    BucketError::WrongLogin(if is_shown { format!("{code}: {details}") } else { code.to_owned() })
+}
+
+pub(super) fn request_failure<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a RequestFailure> {
+    let mut sources = std::iter::successors(Some(error), |error| (*error).source());
     sources.find_map(|source| source.downcast_ref())
 }
 
@@ -162,6 +195,34 @@ mod tests {
         let text =
             Operation::Read.known_error(BucketKind::S3, "OWNER", &response).expect("an error").to_string();
         assert!(text.contains("allow it kms:Decrypt; it says") && text.contains("key/1"), "{text}");
+    }
+
+    #[test]
+    fn the_details_of_a_denial_choose_its_advice() {
+        use BucketKind::{Azure, Google};
+        for (kind, code, details, words) in [
+            (Google, "AccessDenied", "Provided scope(s) are not authorized", "give it the scope"),
+            (Google, "AccessDenied", "The billing account is closed", "says \"The billing account is closed"),
+            (Azure, "AuthenticationFailed", "Request date header too old: 'Fri'", "set its clock"),
+            (Azure, "AuthenticationFailed", "Issuer did not match", "Issuer did not match"),
+            (Azure, "AuthenticationFailed", "The MAC signature found is 'x'", "(AuthenticationFailed)"),
+        ] {
+            let (status, code, details) =
+                (reqwest::StatusCode::FORBIDDEN, code.to_owned(), details.to_owned());
+            let response = ErrorResponse { status, code, details, ..Default::default() };
+            let text = Operation::Write.known_error(kind, "OWNER", &response).expect("an error").to_string();
+            assert!(text.contains(words), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_list_that_is_taken_for_an_object_points_to_the_endpoint() {
+        for (status, code) in [(404, "NoSuchKey"), (404, "BlobNotFound"), (404, ""), (400, "InvalidUri")] {
+            let (status, code) = (status.try_into().expect("a status"), code.to_owned());
+            let response = ErrorResponse { status, code, ..Default::default() };
+            let error = Operation::List.known_error(BucketKind::S3, "backups/", &response).expect("an error");
+            assert!(error.to_string().ends_with(ENDPOINT_ADVICE), "{error}");
+        }
     }
 
     #[test]

@@ -5,14 +5,17 @@
 
 mod checksum;
 mod connector;
+mod encryption;
 mod error;
 mod probe;
+mod s3_connector;
 mod store;
 mod upload;
 
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -48,6 +51,10 @@ pub struct Bucket {
     url: BucketUrl,
     /// Has a permit for each MiB that uploads may keep in memory.
     memory: Arc<Semaphore>,
+    /// Parts that an object may have at this server.
+    max_parts: u64,
+    /// Whether S3 has left a delete marker at a deletion of this client.
+    has_delete_markers: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +70,9 @@ impl Bucket {
     /// [`BucketError::Settings`].
     pub fn new(client: &Client, address: &BucketAddress, login: BucketLogin) -> Result<Self, BucketError> {
         let memory = Arc::new(Semaphore::new(upload::MAX_MEMORY_MIB as usize));
-        Ok(Self { store: store::build(client, address, login)?, url: address.url().clone(), memory })
+        let (max_parts, has_delete_markers) = (upload::max_parts(address.server()), Arc::default());
+        let store = store::build(client, address, login, Arc::clone(&has_delete_markers))?;
+        Ok(Self { store, url: address.url().clone(), memory, max_parts, has_delete_markers })
     }
 
     pub fn url(&self) -> &BucketUrl {

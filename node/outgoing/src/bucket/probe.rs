@@ -1,5 +1,7 @@
 //! Tries each kind of request once, so that a missing permission shows before the first backup needs it.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use macros::boxed;
@@ -55,7 +57,13 @@ impl Bucket {
             return Err(BucketError::Denied(permissions, first_reason));
         }
         let version = stored.and_then(|stored| stored.version).filter(|version| version != "null");
-        Ok(BucketFeatures { has_versions: version.is_some() && self.url.kind() != BucketKind::Google })
+        let has_versions = match self.url.kind() {
+            // Garage names a version for each object, but keeps no old ones.
+            BucketKind::S3 => version.is_some() && self.has_delete_markers.load(Relaxed),
+            BucketKind::Google => false,
+            BucketKind::Azure => version.is_some(),
+        };
+        Ok(BucketFeatures { has_versions })
     }
 
     /// Whether the server refuses an object and a part that have a wrong checksum. Only S3 gets checksums.

@@ -4,9 +4,10 @@
 //! cloud's metadata service, so only [`BucketLogin::MachineRole`] builds a client without one.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
@@ -16,9 +17,11 @@ use proto::admin::bucket::BucketLocation;
 use proto::bucket::{BucketKind, BucketUrl};
 use reqwest::Url;
 
-use super::checksum::ChecksumConnector;
 use super::connector::Connector;
+use super::encryption::Encryption;
 use super::error::BucketError;
+use super::s3_connector::S3Connector;
+use crate::amazon;
 use crate::client::Client;
 
 /// Repetitions of a request after a temporary failure. The pauses grow from 0.1 s, and add up to a few seconds.
@@ -89,7 +92,7 @@ impl BucketAddress {
         }
         let server = match (endpoint, url.kind()) {
             (Some(endpoint), _) => endpoint.to_owned(),
-            (None, BucketKind::S3) => format!("https://s3.{region}.amazonaws.com"),
+            (None, BucketKind::S3) => amazon::endpoint("s3", &region),
             (None, BucketKind::Google) => format!("https://{GOOGLE_HOST}"),
             (None, BucketKind::Azure) => {
                 return Err(BucketError::Settings(
@@ -180,11 +183,12 @@ impl BucketLogin {
     }
 }
 
-/// Builds a client. Sends no request.
+/// Builds a client. Sends no request. One for S3 sets `has_delete_markers` when a deletion leaves a marker.
 pub(super) fn build(
     client: &Client,
     address: &BucketAddress,
     login: BucketLogin,
+    has_delete_markers: Arc<AtomicBool>,
 ) -> Result<Arc<dyn Store>, BucketError> {
     match &login {
         BucketLogin::MachineRole if !address.may_use_role() => {
@@ -207,7 +211,9 @@ pub(super) fn build(
     }
     // The library's errors may quote the key, so they are not shown.
     let (store, advice) = match address.url.kind() {
-        BucketKind::S3 => (s3(client, address, login), "the login is no access key for S3: correct it"),
+        BucketKind::S3 => {
+            (s3(client, address, login, has_delete_markers), "the login is no access key for S3: correct it")
+        }
         BucketKind::Google => (
             google(client, address, login),
             "the secret for gs:// is the JSON file with the key of a service account: correct it",
@@ -220,7 +226,12 @@ pub(super) fn build(
     store.ok_or(BucketError::Settings(advice))
 }
 
-fn s3(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Arc<dyn Store>> {
+fn s3(
+    client: &Client,
+    address: &BucketAddress,
+    login: BucketLogin,
+    has_delete_markers: Arc<AtomicBool>,
+) -> Option<Arc<dyn Store>> {
     let builder = AmazonS3Builder::new()
         .with_bucket_name(address.url.name())
         .with_endpoint(address.endpoint())
@@ -238,9 +249,10 @@ fn s3(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Ar
     };
     let builder = builder.with_credentials(credentials.clone());
     let (inner, region) = (Connector::for_bucket(client), address.region.clone());
-    Some(Arc::new(
-        builder.with_http_connector(ChecksumConnector { inner, credentials, region }).build().ok()?,
-    ))
+    let path = if address.is_virtual_hosted { "" } else { address.url.name() };
+    let encryption = Arc::new(Encryption::new(&format!("{}/{path}", address.endpoint()))?);
+    let connector = S3Connector { inner, credentials, region, encryption, has_delete_markers };
+    Some(Arc::new(builder.with_http_connector(connector).build().ok()?))
 }
 
 /// Returns the source of the credentials that Amazon gives to this machine or pod. Sends no request.
@@ -248,6 +260,7 @@ pub(crate) fn aws_role(client: &Client, region: &str) -> Option<AwsCredentialPro
     // The library offers them only with a bucket, which it does not contact.
     let role = AmazonS3Builder::new().with_bucket_name("unused").with_region(region).with_retry(retries());
     let role = role.with_http_connector(Connector::for_role(client).ok()?);
+    let role = role.with_config(AmazonS3ConfigKey::StsEndpoint, amazon::endpoint("sts", region));
     let role = options(&AWS_ROLE_VARIABLES).fold(role, |role, (key, value)| role.with_config(key, value));
     let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
     let role = service.iter().fold(role, |role, url| role.with_metadata_endpoint(url.trim_end_matches('/')));
@@ -303,7 +316,6 @@ fn options<Key: std::str::FromStr>(names: &'static [&str]) -> impl Iterator<Item
 
 #[cfg(test)]
 mod tests {
-    use object_store::aws::AmazonS3ConfigKey;
     use object_store::azure::AzureConfigKey;
 
     use super::*;
@@ -330,6 +342,8 @@ mod tests {
     fn a_region_chooses_amazons_server_and_no_other() {
         let server = address("s3://a", None, Some("eu-west-1")).expect("an address").endpoint();
         assert_eq!(server, "https://s3.eu-west-1.amazonaws.com");
+        let server = address("s3://a", None, Some("cn-north-1")).expect("an address").endpoint();
+        assert_eq!(server, "https://s3.cn-north-1.amazonaws.com.cn");
         for wrong in ["", "example.org/", "a@b"] {
             assert!(address("s3://a", None, Some(wrong)).is_err(), "{wrong}");
         }

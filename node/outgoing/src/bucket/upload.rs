@@ -11,6 +11,7 @@ use macros::boxed;
 use object_store::multipart::PartId;
 use object_store::{ObjectStoreExt as _, PutPayload};
 use proto::digest::{Algorithm, Digest};
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{SemaphorePermit, oneshot};
 
@@ -22,6 +23,9 @@ const MIB: u64 = 1 << 20;
 const PART_SIZE: u64 = 16 * MIB;
 /// Maximum number of parts of an object in S3 and Google Cloud Storage.
 const MAX_PARTS: u64 = 10_000;
+/// Scaleway's maximum. It is kept at other servers too, while a part fits in [`MAX_MEMORY_MIB`].
+const SCALEWAY_MAX_PARTS: u64 = 1_000;
+const SCALEWAY_HOST_SUFFIX: &str = ".scw.cloud";
 /// Parts of one object that are sent at the same time.
 const MAX_CONCURRENT_PARTS: usize = 4;
 /// Memory for the parts of all objects that are being sent. A larger part is sent alone.
@@ -49,9 +53,19 @@ pub(super) fn short_hash(text: &str) -> String {
     Digest::of(Algorithm::Sha256, text.as_bytes()).hex()[..32].to_owned()
 }
 
-/// Splits an object into parts. Only the last one has another size, as Cloudflare R2 requires.
-fn part_ranges(size: u64) -> impl Iterator<Item = Range<u64>> {
-    let part_size = PART_SIZE.max(size.div_ceil(MAX_PARTS).next_multiple_of(MIB));
+pub(super) fn max_parts(server: &Url) -> u64 {
+    let is_scaleway = server.domain().is_some_and(|host| host.ends_with(SCALEWAY_HOST_SUFFIX));
+    if is_scaleway { SCALEWAY_MAX_PARTS } else { MAX_PARTS }
+}
+
+/// Returns the size of an object's parts. Only the last one may have another size, as Cloudflare R2 requires.
+fn part_size(size: u64, max_parts: u64) -> u64 {
+    let preferred = size.div_ceil(SCALEWAY_MAX_PARTS).clamp(PART_SIZE, u64::from(MAX_MEMORY_MIB) * MIB);
+    preferred.max(size.div_ceil(max_parts)).next_multiple_of(MIB)
+}
+
+fn part_ranges(size: u64, max_parts: u64) -> impl Iterator<Item = Range<u64>> {
+    let part_size = part_size(size, max_parts);
     (0..size.div_ceil(part_size)).map(move |index| index * part_size..size.min((index + 1) * part_size))
 }
 
@@ -73,7 +87,7 @@ impl Bucket {
             return Ok(self.put_whole(name, read(0..size).await?.into_iter().collect()).await?);
         }
         let (upload, read) = (&self.start_upload(name).await?, &read);
-        let parts = part_ranges(size).enumerate().map(|(index, range)| async move {
+        let parts = part_ranges(size, self.max_parts).enumerate().map(|(index, range)| async move {
             let _memory = self.reserve_memory(range.end - range.start).await;
             Ok::<_, E>(self.put_part(upload, index, read(range).await?.into_iter().collect()).await?)
         });
@@ -89,10 +103,12 @@ impl Bucket {
         completed
     }
 
-    /// Starts an object whose size is not known yet.
-    pub fn writer(&self, name: &str) -> ObjectWriter {
+    /// Starts an object whose size is not known yet. The parts are chosen for `max_size` bytes, so a larger object may
+    /// have too many.
+    pub fn writer(&self, name: &str, max_size: u64) -> ObjectWriter {
         let (bucket, name) = (self.clone(), name.to_owned());
-        ObjectWriter { bucket, name, pending: BytesMut::new(), upload: None, parts: Vec::new() }
+        let part_size = part_size(max_size, self.max_parts) as usize;
+        ObjectWriter { bucket, name, part_size, pending: BytesMut::new(), upload: None, parts: Vec::new() }
     }
 
     /// Aborts all uploads that have a record, also those that are still running. Returns their number.
@@ -208,6 +224,7 @@ async fn on_own_thread<T: Send + 'static>(
 pub struct ObjectWriter {
     bucket: Bucket,
     name: String,
+    part_size: usize,
     pending: BytesMut,
     upload: Option<Upload>,
     parts: Vec<PartId>,
@@ -218,12 +235,12 @@ impl ObjectWriter {
     pub async fn write(&mut self, bytes: &[u8]) -> Result<(), BucketError> {
         self.pending.extend_from_slice(bytes);
         // At least one byte stays, so that the last part is not empty.
-        while self.pending.len() > PART_SIZE as usize {
+        while self.pending.len() > self.part_size {
             let upload = match &self.upload {
                 Some(upload) => upload,
                 None => self.upload.insert(self.bucket.start_upload(&self.name).await?),
             };
-            let content = self.pending.split_to(PART_SIZE as usize).freeze();
+            let content = self.pending.split_to(self.part_size).freeze();
             self.parts.push(self.bucket.put_part(upload, self.parts.len(), content.into()).await?);
         }
         Ok(())
@@ -231,7 +248,7 @@ impl ObjectWriter {
 
     #[boxed]
     pub async fn finish(self) -> Result<(), BucketError> {
-        let Self { bucket, name, pending, upload, mut parts } = self;
+        let Self { bucket, name, pending, upload, mut parts, .. } = self;
         let Some(upload) = upload else { return bucket.put_whole(&name, pending.freeze().into()).await };
         parts.push(bucket.put_part(&upload, parts.len(), pending.freeze().into()).await?);
         bucket.complete_upload(&upload, parts).await
@@ -244,15 +261,24 @@ mod tests {
 
     #[test]
     fn parts_are_equal_cover_the_object_and_are_never_too_many() {
-        let limit = PART_SIZE * MAX_PARTS;
+        let scaleway = "https://s3.fr-par.scw.cloud".parse().expect("a URL");
+        let limit = PART_SIZE * 1000;
         for size in [PART_SIZE + 1, 2 * PART_SIZE, 100 << 30, limit, limit + 1, (5 << 40) - 1] {
-            let parts: Vec<_> = part_ranges(size).collect();
+            let parts: Vec<_> = part_ranges(size, max_parts(&scaleway)).collect();
             let (last, others) = parts.split_last().expect("parts");
             let part_size = parts[0].end;
-            assert!(parts.len() as u64 <= MAX_PARTS && (part_size == PART_SIZE) == (size <= limit), "{size}");
+            assert!(parts.len() as u64 <= 1000 && (part_size == PART_SIZE) == (size <= limit), "{size}");
             assert!(others.iter().all(|part| part.end - part.start == part_size), "{size}");
             assert!(parts.windows(2).all(|pair| pair[0].end == pair[1].start), "{size}");
             assert!(last.end == size && (1..=part_size).contains(&(last.end - last.start)), "{size}");
         }
+    }
+
+    #[test]
+    fn another_server_gets_over_a_thousand_parts_only_to_spare_memory() {
+        let max_parts = max_parts(&"https://s3.example".parse().expect("a URL"));
+        assert_eq!(part_ranges(125 << 30, max_parts).count(), 1000);
+        assert_eq!(part_size(1 << 40, max_parts), 128 * MIB);
+        assert!(part_ranges(5 << 40, max_parts).count() <= 10_000);
     }
 }

@@ -14,6 +14,9 @@ use crate::job_run::error::JobError;
 
 /// Bytes of the metadata that are read at once.
 const CHUNK_SIZE: usize = 1 << 20;
+/// Limit for the size of a backup, as a multiple of the metadata on disk. A backup also lists all blobs, and the file
+/// system may compress.
+const MAX_SIZE_FACTOR: u64 = 4;
 
 pub(crate) async fn send(
     store: &Store,
@@ -28,7 +31,9 @@ pub(crate) async fn send(
         keys.into_iter().map(|key| SavedKey { number: key.number, bytes: key.bytes }).collect();
     let mut salt = [0; 32];
     getrandom::fill(&mut salt).map_err(|_| RegistryError::Unexpected)?;
-    let (mut encryptor, mut object) = (Encryptor::new(key, salt, &keys), bucket.writer(&backup_object(name)));
+    let mut encryptor = Encryptor::new(key, salt, &keys);
+    let mut object =
+        bucket.writer(&backup_object(name), store.metadata().status().disk_bytes * MAX_SIZE_FACTOR);
     loop {
         let (rest, part) = export.next_part(CHUNK_SIZE).await?;
         if part.is_empty() {

@@ -23,6 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 const VERSIONS_NOTE: &str = "the bucket keeps versions, so deleting objects frees no space: add a lifecycle rule \
     that deletes noncurrent versions";
+const SOFT_DELETE_NOTE: &str = "by default, Google keeps deleted objects for seven days, and bills them: to avoid \
+    that, turn off the bucket's soft delete";
 const UPLOADS_NOTE: &str = "if the cluster is lost while it writes, unfinished uploads stay in the bucket. This \
     lifecycle rule removes them:";
 const S3_UPLOADS_RULE: &str =
@@ -271,7 +273,7 @@ fn random_key() -> Result<RecoveryKey> {
 
 /// Whether a note says the same at each change of the settings.
 pub(crate) fn is_advice(note: &str) -> bool {
-    note == SAME_HOME_KEY_NOTE || note.starts_with(UPLOADS_NOTE)
+    note == SAME_HOME_KEY_NOTE || note == SOFT_DELETE_NOTE || note.starts_with(UPLOADS_NOTE)
 }
 
 fn notes(kind: BucketKind, features: BucketFeatures) -> Vec<String> {
@@ -281,7 +283,8 @@ fn notes(kind: BucketKind, features: BucketFeatures) -> Vec<String> {
         BucketKind::Azure => None,
     };
     let versions = features.has_versions.then(|| VERSIONS_NOTE.to_owned());
-    versions.into_iter().chain(rule.map(|rule| format!("{UPLOADS_NOTE} {rule}"))).collect()
+    let soft_delete = (kind == BucketKind::Google).then(|| SOFT_DELETE_NOTE.to_owned());
+    versions.into_iter().chain(soft_delete).chain(rule.map(|rule| format!("{UPLOADS_NOTE} {rule}"))).collect()
 }
 
 #[cfg(test)]
@@ -313,6 +316,16 @@ mod tests {
         assert_eq!(choose_key(&used, None, (Some(&wrong), true)), Err(Refusal::UnknownKey));
         let refusal = Refusal::Unreadable(DecryptError::WrongKey);
         assert_eq!(choose_key(&used, Some(&wrong), (Some(&right), true)), Err(refusal));
+    }
+
+    #[test]
+    fn only_google_gets_the_note_about_soft_delete() {
+        let has_note =
+            |kind| notes(kind, BucketFeatures { has_versions: false }).concat().contains("soft delete");
+        assert_eq!(
+            [BucketKind::Google, BucketKind::S3, BucketKind::Azure].map(has_note),
+            [true, false, false]
+        );
     }
 
     #[test]
