@@ -68,8 +68,8 @@ pub(super) fn judge_owner(owner: Option<Owner>, own_id: Option<&str>) -> Result<
         (None, _) => "the object OWNER is missing: was the bucket emptied, or does a lifecycle rule delete objects? Bring \
             them back, or go on with what is left: `shoal bucket take-over`".to_owned(),
         (Some(Owner { cluster_id, is_home }), Some(own_id)) if cluster_id != own_id || !is_home => format!(
-            "the cluster {cluster_id} has taken the bucket over, so this one writes nothing there: stop one of them, or run \
-             `shoal bucket remove`"
+            "the cluster {cluster_id} has taken the bucket over, so this one writes nothing there: if that was a mistake, \
+             stop that cluster and run `shoal bucket take-over` here. Otherwise stop this one, or run `shoal bucket remove`"
         ),
         _ => return Ok(()),
     };

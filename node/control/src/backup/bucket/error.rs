@@ -16,7 +16,7 @@ pub enum BucketBackupError {
     Content { name: String, reason: BackupError },
     #[error(
         "the cluster {0} has taken over the backups in the bucket, so this one writes nothing there: run `shoal backup \
-         schedule` with another prefix"
+         schedule` with another prefix. If that was a mistake, stop that cluster and run `shoal backup update --take-over`"
     )]
     OtherOwner(String),
     #[error(
