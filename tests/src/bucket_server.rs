@@ -1,11 +1,11 @@
-//! Servers with a bucket: MinIO for S3, and Azurite for Azure. Tests read and change their objects with rclone.
+//! Servers with a bucket: MinIO and SeaweedFS for S3, and Azurite for Azure. Tests read and change their objects with rclone.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use tempfile::TempDir;
+use tempfile::{TempDir, TempPath};
 
 use crate::cluster::free_port;
 use crate::http::Client;
@@ -19,10 +19,12 @@ use crate::wait::wait_for;
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Name of the bucket that each server has.
 pub const BUCKET: &str = "backups";
-/// Access key of MinIO's administrator, and name of the account in Azurite.
+/// Access key of the administrator in S3, and name of the account in Azurite.
 pub const KEY_ID: &str = "administrator";
-/// Secret for both. Azurite needs Base64.
+/// Secret for all. Azurite needs Base64.
 pub const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0cw==";
+/// Name of MinIO's key for server-side encryption.
+pub const KMS_KEY: &str = "key-of-the-tests";
 
 /// Running server. Dropping it stops the process.
 #[derive(Debug)]
@@ -31,6 +33,8 @@ pub struct BucketServer {
     is_azure: bool,
     daemon: Daemon,
     directory: TempDir,
+    /// Files that the server always creates outside its folder.
+    sockets: Vec<TempPath>,
 }
 
 impl BucketServer {
@@ -40,7 +44,35 @@ impl BucketServer {
         minio.args(["server", "data", "--certs-dir", "certs", "--address", &host]);
         minio.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET)]);
         minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+        // Without a key, MinIO refuses requests for server-side encryption.
+        minio.env("MINIO_KMS_SECRET_KEY", format!("{KMS_KEY}:{}=", "A".repeat(43)));
         Self::start(minio, host, false)
+    }
+
+    pub fn seaweedfs() -> Self {
+        let mut weed = Command::new(program_path("weed"));
+        weed.args(["server", "-s3", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.port.iceberg=0"]);
+        weed.args([
+            "-master.peers=none",
+            "-master.telemetry=false",
+            "-volume.max=32",
+            "-volume.minFreeSpace=0",
+        ]);
+        weed.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+        weed.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
+        let (mut port, mut sockets) = (0, Vec::new());
+        for service in ["master", "volume", "filer", "s3"] {
+            let grpc_port = free_port();
+            port = free_port();
+            weed.args([format!("-{service}.port={port}"), format!("-{service}.port.grpc={grpc_port}")]);
+            sockets.push(format!("/tmp/seaweedfs-{service}-grpc-{grpc_port}.sock"));
+        }
+        let mut server = Self::start(weed, format!("127.0.0.1:{port}"), false);
+        server.sockets = sockets.into_iter().filter_map(|path| TempPath::try_from_path(path).ok()).collect();
+        // The second write waits until the server is 15 s old, which would use up the time limit of `shoal bucket set`.
+        (0..2).for_each(|_| server.write("warm-up", b"x"));
+        server.delete("warm-up");
+        server
     }
 
     pub fn azurite() -> Self {
@@ -60,9 +92,9 @@ impl BucketServer {
         let log = directory.path().join("log");
         command.current_dir(directory.path()).env("HOME", directory.path());
         let daemon = Daemon::spawn(&mut command, &log, &log).expect("the server starts");
-        let server = Self { host, is_azure, daemon, directory };
+        let server = Self { host, is_azure, daemon, directory, sockets: Vec::new() };
         wait_for("the bucket's server to respond", TIMEOUT, || {
-            // Azurite refuses this path, but only once it is ready.
+            // The other servers refuse this path, but only once they are ready.
             match Client::anonymous(&server.host).get("/minio/health/cluster").try_send() {
                 Ok(response) if response.status < 500 => Ok(()),
                 _ => Err(server.daemon.tail()),
@@ -129,7 +161,7 @@ impl BucketServer {
     }
 
     pub fn write(&self, object: &str, content: &[u8]) {
-        self.rclone(&["rcat", "--ignore-times", &remote(object)], content);
+        self.rclone(&["rcat", "--ignore-times", "--s3-no-check-bucket", &remote(object)], content);
     }
 
     pub fn delete(&self, object: &str) {

@@ -22,7 +22,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
 const SYSTEM_DIRECTORIES: [&str; 4] = ["/usr/bin", "/usr/sbin", "/bin", "/sbin"];
 
 /// Clients that `tests/install` builds or takes from conda-forge. All others come from Debian packages.
-const BUILT_CLIENTS: [&str; 14] = [
+const BUILT_CLIENTS: [&str; 15] = [
     "crane",
     "oras",
     "regctl",
@@ -37,6 +37,7 @@ const BUILT_CLIENTS: [&str; 14] = [
     "minio",
     "mc",
     "rclone",
+    "weed",
 ];
 
 /// A temporary home directory for clients of one registry.

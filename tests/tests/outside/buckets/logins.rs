@@ -4,11 +4,15 @@ use std::process::Command;
 
 use serde_json::json;
 use tests::Server;
-use tests::bucket_server::{BUCKET, BucketServer, KEY_ID, SECRET};
+use tests::bucket_server::{BUCKET, BucketServer, KEY_ID, KMS_KEY, SECRET};
+use tests::content::unique_bytes;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_error, command_output, write_file};
 
-use super::{PREFIX, Target, assert_contains, back_up, node_options, run, wait_for_backup, wait_for_failure};
+use super::{
+    PREFIX, Target, assert_contains, back_up, blob_objects, node_options, run, wait_for_backup,
+    wait_for_failure,
+};
 
 const PERMISSIONS: [&str; 5] =
     ["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:GetObject", "s3:ListBucket", "s3:PutObject"];
@@ -30,7 +34,8 @@ fn missing_permissions_are_named() {
     target.set_key(&node, "limited", SECRET);
     for missing in [&PERMISSIONS[..2], &PERMISSIONS[2..4], &PERMISSIONS[4..]] {
         allow_all_but(missing);
-        assert_contains(&target.refusal(&node, &[]), &format!("allow it {}\n", missing.join(", ")));
+        let end = if missing == ["s3:PutObject"] { ". If a policy demands" } else { "\n" };
+        assert_contains(&target.refusal(&node, &[]), &format!("allow it {}{end}", missing.join(", ")));
     }
     assert!(run(&node, &["backup", "status"])["schedule"].is_null());
 
@@ -50,6 +55,38 @@ fn missing_permissions_are_named() {
 }
 
 #[test]
+fn a_policy_that_demands_the_header_for_encryption_gets_the_default_of_the_bucket() {
+    let (server, node) = (BucketServer::minio(), Server::start(node_options()));
+    let (target, bucket) = (Target::new(&server), format!("server/{BUCKET}"));
+    let allow = |actions: &[&str]| {
+        let (resource, condition) =
+            ("arn:aws:s3:::*", json!({ "Null": { "s3:x-amz-server-side-encryption": "true" } }));
+        let statements = json!([
+            { "Effect": "Allow", "Action": actions, "Resource": resource },
+            { "Effect": "Deny", "Action": "s3:PutObject", "Resource": resource, "Condition": condition },
+        ]);
+        let policy = json!({ "Version": "2012-10-17", "Statement": statements }).to_string();
+        server.mc(&["admin", "policy", "create", "server", "backup", &write_file(&node, "policy", &policy)]);
+    };
+    allow(&PERMISSIONS);
+    server.mc(&["admin", "user", "add", "server", "limited", SECRET]);
+    server.mc(&["admin", "policy", "attach", "server", "backup", "--user", "limited"]);
+    server.mc(&["encrypt", "set", "sse-kms", KMS_KEY, &bucket]);
+    target.set_key(&node, "limited", SECRET);
+    assert_contains(&target.refusal(&node, &[]), "allow s3:GetEncryptionConfiguration");
+
+    allow(&[&PERMISSIONS[..], &["s3:GetEncryptionConfiguration"]].concat());
+    // One byte more than a part.
+    let large = unique_bytes((16 << 20) + 1);
+    node.root().push_blob("team/app", &large);
+    target.schedule(&node, &[]);
+    wait_for_backup(&node);
+    for object in [format!("{PREFIX}/OWNER"), blob_objects(&server, &large).remove(0)] {
+        assert_contains(&server.mc(&["stat", "--json", &format!("{bucket}/{object}")]), KMS_KEY);
+    }
+}
+
+#[test]
 fn a_bucket_that_cannot_work_is_refused() {
     let (server, node) = (BucketServer::minio(), Server::start(node_options()));
     let target = Target::new(&server);
@@ -61,6 +98,7 @@ fn a_bucket_that_cannot_work_is_refused() {
         (format!("--endpoint {}", target.endpoint), format!("http://{}", unlisted.host()));
     for (arguments, words) in [
         (format!("s3://absent {here} --credential store"), "the bucket does not exist"),
+        (format!("s3://{BUCKET} {here}/{BUCKET} --credential store"), "the server without the bucket"),
         (format!("s3://{BUCKET} {here}"), "either --machine-role or --credential"),
         (format!("s3://{BUCKET} {here} --credential absent"), "no such credential"),
         (format!("s3://{BUCKET} --endpoint {unlisted_url} --credential store"), "the bucket's server is"),

@@ -1,4 +1,4 @@
-//! Tests backups in a bucket, and a bucket as the home of blobs, against MinIO and Azurite.
+//! Tests backups in a bucket, and a bucket as the home of blobs, against MinIO, SeaweedFS and Azurite.
 
 mod faults;
 mod home;

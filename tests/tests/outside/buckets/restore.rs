@@ -18,6 +18,11 @@ fn images_users_and_access_keys_come_back_from_s3() {
 }
 
 #[test]
+fn images_users_and_access_keys_come_back_from_seaweedfs() {
+    lose_all_nodes(&BucketServer::seaweedfs(), 1);
+}
+
+#[test]
 fn images_users_and_access_keys_come_back_from_azure() {
     lose_all_nodes(&BucketServer::azurite(), 1);
 }

@@ -14,7 +14,8 @@ use tests::signing_client::SigningClient;
 use tests::{Server, clock, wait_until};
 
 use super::{
-    NO_CACHE, REPOSITORY, assert_pulls, push, total, wait_for_disk_copies, wait_for_problem, wait_for_uploads,
+    NO_CACHE, REPOSITORY, assert_pulls, push, total, wait_for_disk_copies, wait_for_problem, wait_for_status,
+    wait_for_uploads,
 };
 use crate::outside::Fixture;
 use crate::outside::buckets::{PREFIX, Target, assert_contains, blob_objects, node_options, run};
@@ -78,6 +79,24 @@ fn images_users_and_access_keys_survive_the_loss_of_all_disks() {
     wait_for_problem(&restored, "has taken the bucket over");
     run(&rehearsal, &["job", "run", "bucket-backup", "--wait", "--fail"]);
     assert_pulls(&restore(&server, &key), &own);
+
+    // This is the advice for a mistake.
+    wait_for_problem(&restored, "stop that cluster and run `shoal bucket take-over`");
+    drop(rehearsal);
+    let newest = push(&restored, 100);
+    run(&restored, &["bucket", "take-over"]);
+    run(&restored, &["job", "run", "bucket-backup", "--wait", "--fail"]);
+    wait_for_status(&restored, "no failures", |status| status["failures"] == json!([]));
+    assert_pulls(&restore(&server, &key), &newest);
+}
+
+#[test]
+fn seaweedfs_can_be_the_home_of_blobs() {
+    let (server, node) = (BucketServer::seaweedfs(), Server::start(node_options()));
+    let blob = push(&node, 1 << 20);
+    let key = Target::new(&server).make_home(&node);
+    run(&node, &["job", "run", "bucket-backup", "--wait", "--fail"]);
+    assert_pulls(&restore(&server, &key), &blob);
 }
 
 #[test]
