@@ -47,6 +47,20 @@ pub struct NodeReport {
     /// Registries and names of at most [`MAX_STUCK_TAGS`] tags that are [stuck](crate::plan::cool_down::is_stuck). Only
     /// the leader looks for them.
     pub stuck_tags: Vec<(String, String)>,
+    /// At most [`MAX_REFUSED_LOGINS`].
+    pub refused_logins: Vec<RefusedLogin>,
+}
+
+pub const MAX_REFUSED_LOGINS: usize = 20;
+
+/// Login of a cache or a provider that its server has lately refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedLogin {
+    pub is_provider: bool,
+    /// Registry of the cache, or account of the provider.
+    pub owner: String,
+    pub name: String,
+    pub reason: String,
 }
 
 /// Results of the probes that a node sends to full nodes.

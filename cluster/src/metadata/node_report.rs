@@ -1,8 +1,8 @@
 //! Report of this node about itself, which other nodes get with its status.
 
 use cluster_core::node_report::{
-    CertificateReport, DiskReport, MAX_FETCHES, MAX_PROBED_NODES, MAX_STUCK_TAGS, NetworkReport, NodeReport,
-    RunningFetch,
+    CertificateReport, DiskReport, MAX_FETCHES, MAX_PROBED_NODES, MAX_REFUSED_LOGINS, MAX_STUCK_TAGS,
+    NetworkReport, NodeReport, RefusedLogin, RunningFetch,
 };
 use proto::deltas::{DeltaBytes, DeltaSavings};
 use proto::digest::Digest;
@@ -39,6 +39,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         bucket_failure,
         crowded_cache,
         stuck_tags,
+        refused_logins,
     } = report;
     let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
@@ -73,6 +74,15 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
             .into_iter()
             .map(|(registry, image)| wire::StuckTag { registry, image })
             .collect(),
+        refused_logins: refused_logins
+            .into_iter()
+            .map(|RefusedLogin { is_provider, owner, name, reason }| wire::RefusedLogin {
+                is_provider,
+                owner,
+                name,
+                reason,
+            })
+            .collect(),
     }
 }
 
@@ -94,6 +104,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         bucket_failure,
         crowded_cache,
         stuck_tags,
+        refused_logins,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
@@ -134,6 +145,16 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
             .into_iter()
             .take(MAX_STUCK_TAGS)
             .map(|tag| (tag.registry, tag.image))
+            .collect(),
+        refused_logins: refused_logins
+            .into_iter()
+            .take(MAX_REFUSED_LOGINS)
+            .map(|wire::RefusedLogin { is_provider, owner, name, reason }| RefusedLogin {
+                is_provider,
+                owner,
+                name,
+                reason,
+            })
             .collect(),
     }
 }
@@ -176,6 +197,12 @@ mod tests {
             bucket_failure: Some("denied".to_owned()),
             crowded_cache: Some("hub/app".to_owned()),
             stuck_tags: vec![("000000000001/home".to_owned(), "hub/app:v1".to_owned())],
+            refused_logins: vec![RefusedLogin {
+                is_provider: true,
+                owner: "000000000001".to_owned(),
+                name: "company".to_owned(),
+                reason: "invalid_client".to_owned(),
+            }],
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
             deltas: DeltaSavings {

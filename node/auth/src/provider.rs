@@ -132,6 +132,19 @@ impl ProviderCache {
         Ok(documents.items.into_iter().filter_map(parse).collect())
     }
 
+    /// Returns the providers that have lately refused this node their present client secret, with the reasons.
+    pub fn refusing_secret(&self, reader: &StateReader) -> Vec<(Arc<Provider>, Arc<str>)> {
+        let refusal =
+            |provider: &Arc<Provider>| Some((provider.clone(), provider.client.get()?.refused_secret()?));
+        let mut refusing: Vec<_> =
+            self.parsed.lock().iter().filter_map(|(_, provider)| refusal(provider)).collect();
+        refusing.retain(|(provider, _)| {
+            let current = self.find(reader, &provider.account, &provider.name).ok().flatten();
+            current.is_some_and(|current| current.changed_index == provider.changed_index)
+        });
+        refusing
+    }
+
     /// Whether the provider still exists, and has not ended its sessions since this one began.
     pub fn is_current(
         &self,

@@ -13,7 +13,7 @@ use cluster_core::record::RegistryDocument;
 use futures::future::BoxFuture;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use macros::boxed;
-use outgoing::{Client, IssuerClient, IssuerError};
+use outgoing::{Client, IssuerClient, IssuerError, ServerError as _};
 use parking_lot::Mutex;
 use proto::identity::{AccountId, NodeId};
 use proto::oidc::ProviderName;
@@ -110,18 +110,23 @@ impl ProviderKeys {
     }
 
     /// Returns a client for an issuer whose certificate a public authority or one of `ca_certificates` signed.
-    pub fn client_trusting(&self, ca_certificates: Option<&str>) -> Result<IssuerClient, KeyReadError> {
+    pub fn client_trusting(
+        &self,
+        issuer: &str,
+        ca_certificates: Option<&str>,
+    ) -> Result<IssuerClient, KeyReadError> {
         let client = self.client.as_ref().ok_or(KeyReadError::NoClient)?;
-        let Some(pem) = ca_certificates else { return Ok(IssuerClient(client.clone())) };
+        let Some(pem) = ca_certificates else { return Ok(IssuerClient::new(client, issuer)) };
         let client = tokio::task::block_in_place(|| client.also_trusting(pem));
-        Ok(IssuerClient(client.map_err(IssuerError::from)?))
+        Ok(IssuerClient::new(&client.map_err(IssuerError::from)?, issuer))
     }
 
     pub fn client_of(&self, provider: &Provider) -> Result<IssuerClient, KeyReadError> {
         if let Some(client) = provider.client.get() {
             return Ok(client.clone());
         }
-        let client = self.client_trusting(provider.stored.ca_certificates.as_deref())?;
+        let client =
+            self.client_trusting(&provider.stored.issuer, provider.stored.ca_certificates.as_deref())?;
         Ok(provider.client.get_or_init(|| client).clone())
     }
 
@@ -134,7 +139,7 @@ impl ProviderKeys {
         }
         let client = self.client_of(provider).map_err(|error| error.to_string())?;
         let result = match client.endpoints(&provider.stored.issuer).await {
-            Err(error) if error.is_outage() => Err(error.to_string()),
+            Err(error) if error.fault().is_passing() => Err(error.to_string()),
             _ => Ok(()),
         };
         last.insert((Instant::now(), result)).1.clone()

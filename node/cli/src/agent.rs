@@ -10,8 +10,8 @@ use proto::admin::certificate::{CertificateProof, PROOF_PATH};
 use proto::cluster_key::ClusterKey;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use trust::Trusted;
 use ureq::Agent;
-use ureq::tls::{RootCerts, TlsConfig};
 
 use crate::error::ClientError;
 use crate::server_url::ServerUrl;
@@ -28,17 +28,13 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Largest proof of a certificate that is read, in bytes.
 const MAX_PROOF_BYTES: u64 = 128 << 10;
 
-/// Returns the TLS settings of all clients. Like the node, they trust the authorities of the system, or those that
-/// `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
-fn tls_config() -> TlsConfig {
-    TlsConfig::builder().root_certs(RootCerts::PlatformVerifier).build()
-}
-
 /// Returns an HTTP client for large files on other servers.
 pub(crate) fn download_agent() -> Agent {
-    let config =
-        Agent::config_builder().tls_config(tls_config()).timeout_connect(Some(FIRST_RESPONSE_TIMEOUT));
-    config.timeout_recv_response(Some(REQUEST_TIMEOUT)).timeout_per_read(Some(IDLE_TIMEOUT)).build().into()
+    let config = Agent::config_builder().timeout_connect(Some(FIRST_RESPONSE_TIMEOUT));
+    tls::agent(
+        config.timeout_recv_response(Some(REQUEST_TIMEOUT)).timeout_per_read(Some(IDLE_TIMEOUT)).build(),
+        None,
+    )
 }
 
 fn node_config() -> ureq::config::Config {
@@ -47,14 +43,13 @@ fn node_config() -> ureq::config::Config {
         .timeout_connect(Some(FIRST_RESPONSE_TIMEOUT))
         .max_redirects(0)
         .http_status_as_error(false)
-        .tls_config(tls_config())
         .proxy(None)
         .build()
 }
 
 /// Returns an HTTP client for nodes. With `ca_file`, it trusts only the certificates in that file.
 pub(crate) fn agent(ca_file: Option<&Path>) -> Result<Agent, ClientError> {
-    let Some(path) = ca_file else { return Ok(node_config().into()) };
+    let Some(path) = ca_file else { return Ok(tls::agent(node_config(), None)) };
     let pem = read_text(path)?;
     let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
     certificates.ok().and_then(agent_trusting).ok_or_else(|| ClientError::NoCertificate(path.to_owned()))
@@ -62,14 +57,13 @@ pub(crate) fn agent(ca_file: Option<&Path>) -> Result<Agent, ClientError> {
 
 /// Returns an HTTP client that trusts only `certificates`.
 pub(crate) fn agent_trusting(certificates: Vec<CertificateDer<'static>>) -> Option<Agent> {
-    tls::agent(node_config(), tls::trusting(certificates)?)
+    Some(tls::agent(node_config(), Some(trust::verifier(Trusted::Only(certificates))?)))
 }
 
 /// Returns the certificates that the server at `url` sends, without any check.
 pub(crate) fn fetch_chain(url: &ServerUrl) -> Result<Vec<CertificateDer<'static>>, ureq::Error> {
     let verifier = Arc::new(KeyVerifier::default());
-    let agent =
-        tls::agent(node_config(), verifier.clone()).ok_or(ureq::Error::Tls("TLS cannot be set up"))?;
+    let agent = tls::agent(node_config(), Some(verifier.clone()));
     agent.get(format!("{url}/healthz")).call()?;
     Ok(verifier.chain.get().cloned().unwrap_or_default())
 }
@@ -79,7 +73,7 @@ pub(crate) fn fetch_chain(url: &ServerUrl) -> Result<Vec<CertificateDer<'static>
 pub(crate) fn agent_by_cluster_key(url: &ServerUrl, key: &ClusterKey) -> Option<Agent> {
     let nonce: [u8; 16] = ring::rand::generate(&ring::rand::SystemRandom::new()).ok()?.expose();
     let nonce = format!("{:032x}", u128::from_be_bytes(nonce));
-    let unchecked = tls::agent(node_config(), Arc::new(KeyVerifier::default()))?;
+    let unchecked = tls::agent(node_config(), Some(Arc::new(KeyVerifier::default())));
     let mut response = unchecked.get(format!("{url}{PROOF_PATH}?nonce={nonce}")).call().ok()?;
     let proof: CertificateProof =
         response.body_mut().with_config().limit(MAX_PROOF_BYTES).read_json().ok()?;
@@ -91,5 +85,6 @@ pub(crate) fn agent_by_cluster_key(url: &ServerUrl, key: &ClusterKey) -> Option<
         // Edges have certificates of this authority too, so the name must fit.
         return agent_trusting(vec![certificate]);
     }
-    tls::agent(node_config(), Arc::new(KeyVerifier { pinned: Some(certificate), ..KeyVerifier::default() }))
+    let verifier = KeyVerifier { pinned: Some(certificate), ..KeyVerifier::default() };
+    Some(tls::agent(node_config(), Some(Arc::new(verifier))))
 }

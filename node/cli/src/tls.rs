@@ -1,42 +1,26 @@
-//! TLS for servers whose certificate no public authority signed.
+//! TLS connections of commands. The crate `trust` decides which certificates they accept.
 
 use std::sync::{Arc, OnceLock};
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    StreamOwned,
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned,
 };
+use trust::{Trusted, provider};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport,
-    TransportAdapter,
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
+    TcpConnector, Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
 
-/// Returns an HTTP client that accepts the certificates that `verifier` accepts.
-pub(crate) fn agent(config: ureq::config::Config, verifier: Arc<dyn ServerCertVerifier>) -> Option<Agent> {
-    let tls = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().ok()?;
-    let tls = tls.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
-    let chain = ().chain(TcpConnector::default()).chain(TlsConnector { config: Arc::new(tls) });
-    Some(Agent::with_parts(config, chain, DefaultResolver::default()))
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
-/// Returns a verifier that trusts only `certificates`, or `None` if none of them can be parsed.
-pub(crate) fn trusting(certificates: Vec<CertificateDer<'static>>) -> Option<Arc<dyn ServerCertVerifier>> {
-    let mut authorities = RootCertStore::empty();
-    authorities.add_parsable_certificates(certificates.iter().cloned());
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), provider());
-    Some(Arc::new(FileVerifier { authorities: verifier.build().ok()?, certificates }))
+/// Returns an HTTP client that accepts the certificates that `verifier` accepts. `None`: those that the system trusts.
+pub(crate) fn agent(config: ureq::config::Config, verifier: Option<Arc<dyn ServerCertVerifier>>) -> Agent {
+    let tls = TlsConnector { verifier, config: OnceLock::new() };
+    let chain = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(tls);
+    Agent::with_parts(config, chain, DefaultResolver::default())
 }
 
 /// Checks neither the issuer of a certificate nor its names, only that the server has its key.
@@ -89,65 +73,12 @@ impl ServerCertVerifier for KeyVerifier {
     }
 }
 
-/// Accepts server certificates that an authority in the file signed, and the certificates in the file themselves. The
-/// standard verifier rejects the latter, because self-signed certificates are usually marked as authorities, not as
-/// servers.
-#[derive(Debug)]
-struct FileVerifier {
-    authorities: Arc<WebPkiServerVerifier>,
-    certificates: Vec<CertificateDer<'static>>,
-}
-
-impl ServerCertVerifier for FileVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        use rustls::Error::InvalidCertificate;
-        match self.authorities.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            // Safe to override: these errors come after the check of the validity period, and an expired certificate
-            // causes another error.
-            Err(InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
-                if self.certificates.iter().any(|trusted| trusted == certificate) =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.authorities.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.authorities.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.authorities.supported_verify_schemes()
-    }
-}
-
 /// Creates TLS connections with our own verifiers. The HTTP client's own connector accepts no custom verifier.
 #[derive(Debug)]
 struct TlsConnector {
-    config: Arc<ClientConfig>,
+    verifier: Option<Arc<dyn ServerCertVerifier>>,
+    /// Made at the first use, because reading the certificates of the system takes time.
+    config: OnceLock<Option<Arc<ClientConfig>>>,
 }
 
 impl<In: Transport> Connector<In> for TlsConnector {
@@ -155,13 +86,20 @@ impl<In: Transport> Connector<In> for TlsConnector {
 
     fn connect(&self, details: &ConnectionDetails, tcp: Option<In>) -> Result<Option<Self::Out>, Error> {
         let Some(tcp) = tcp else { return Ok(None) };
-        if !details.needs_tls() {
+        if !details.needs_tls() || tcp.is_tls() {
             return Ok(Some(Either::A(tcp)));
         }
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| Error::Tls("the host in the URL is neither a name nor an address"))?;
-        let mut connection = ClientConnection::new(Arc::clone(&self.config), name)?;
+        let config = self.config.get_or_init(|| {
+            let verifier = self.verifier.clone().or_else(|| trust::verifier(Trusted::SystemAnd(Vec::new())));
+            trust::client_config(verifier?).map(Arc::new)
+        });
+        let config = config
+            .clone()
+            .ok_or(Error::Tls("this system has no CA certificates: install them, or use --ca-file"))?;
+        let mut connection = ClientConnection::new(config, name)?;
         let mut socket = TransportAdapter::new(tcp.boxed(), Arc::clone(&details.current_time));
         socket.set_timeout(details.timeout);
         connection.complete_io(&mut socket)?;

@@ -1,22 +1,29 @@
 //! HTTP client for servers outside the cluster. It connects only to the addresses that it checked, and follows
-//! redirects itself, so that credentials never reach another origin. Responses are limited in size and time.
+//! redirects itself, so that credentials never reach another origin.
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use macros::boxed;
+use proto::digest::{Algorithm, Digest};
 use proto::import::IMPORT_HEADER;
 use proto::integration::EXPORT_USER_AGENT;
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
-use reqwest::{Body, Certificate, Method, RequestBuilder, StatusCode, Url};
+use reqwest::{Body, Method, RequestBuilder, StatusCode, Url};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use tokio::time::Instant;
+use trust::Trusted;
 
+use crate::fault::Fault;
 use crate::networks::AllowedNetworks;
+use crate::pace::{Delays, Pause};
+use crate::pacer::{JOB_PATIENCE, Pacer, Pacers};
 use crate::proxies::{Proxies, ProxyError};
 use crate::resolver::{PRIVATE_NETWORK, Resolver, allowed_addresses};
-use crate::retry_after::parse_retry_after;
+pub use crate::response::HttpResponse;
 use crate::tag_locks::TagLocks;
 
 /// Time limit for connecting, including the TLS handshake.
@@ -31,10 +38,6 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 const MIN_UPLOAD_RATE: u64 = 64 << 10;
 /// Maximum number of redirects that one request follows.
 const MAX_REDIRECTS: usize = 5;
-/// A response that takes longer than this must arrive at [`MIN_BYTES_PER_SECOND`] or more on average.
-const RATE_CHECK_DELAY: Duration = Duration::from_secs(60);
-/// Average rate below which a long response is too slow.
-const MIN_BYTES_PER_SECOND: u64 = 1024;
 
 /// Reason why a request failed or its response is incomplete.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +61,9 @@ pub enum OutgoingError {
     /// Response below 1 KiB/s, or not complete within its time limit.
     #[error("the response is too slow")]
     TooSlow,
+    /// No request was sent.
+    #[error(transparent)]
+    Paused(Pause),
 }
 
 impl From<reqwest::Error> for OutgoingError {
@@ -80,6 +86,9 @@ pub struct Client {
     import_mark: Option<HeaderValue>,
     has_export_agent: bool,
     put_timeout: Duration,
+    post_timeout: Duration,
+    pacers: Pacers,
+    pacer: Pacer,
 }
 
 impl Client {
@@ -89,7 +98,7 @@ impl Client {
     /// # Errors
     /// Fails if the system trusts no certificate authority, or if a variable names no valid proxy.
     pub fn new(networks: AllowedNetworks) -> Result<Self, OutgoingError> {
-        Self::build(networks, &[], None)
+        Self::build(networks, Vec::new(), None)
     }
 
     /// Returns a client that also trusts the certificates in `pem`. Reads the system's certificates, and so blocks.
@@ -97,9 +106,9 @@ impl Client {
     /// # Errors
     /// Fails if `pem` has no valid certificate.
     pub fn also_trusting(&self, pem: &str) -> Result<Self, OutgoingError> {
-        let authorities = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
-        let client = Self::build(self.networks.clone(), &authorities, None).ok();
-        client.filter(|_| !authorities.is_empty()).ok_or(OutgoingError::NoCertificate)
+        let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+        let given = given.ok().filter(|given| !given.is_empty()).ok_or(OutgoingError::NoCertificate)?;
+        Self::build(self.networks.clone(), given, None)
     }
 
     /// Returns a client that connects to `address` instead of resolving `host`. Blocks like [`Self::also_trusting`].
@@ -116,7 +125,7 @@ impl Client {
                 "a proxy would ignore the pinned address: add the host to NO_PROXY",
             ));
         }
-        Self::build(self.networks.clone(), &[], Some((host.to_owned(), address)))
+        Self::build(self.networks.clone(), Vec::new(), Some((host.to_owned(), address)))
     }
 
     /// Marks all requests as those of an import into the cluster that `mark` stands for.
@@ -134,14 +143,55 @@ impl Client {
         Self { put_timeout, ..self }
     }
 
+    /// Gives up a request with a body after this time, unless it is a `PUT`.
+    #[must_use]
+    pub fn with_post_timeout(self, post_timeout: Duration) -> Self {
+        Self { post_timeout, ..self }
+    }
+
+    /// Returns a client with the pacer of the server of `url`. Servers limit each login on its own, so clients share a
+    /// pacer only if they also name the same `login`.
+    pub fn for_server<'a>(&self, url: &Url, login: impl IntoIterator<Item = &'a str>) -> Self {
+        let name = format!("{:?}", (url.origin(), Vec::from_iter(login)));
+        let key = Digest::of(Algorithm::Sha256, name.as_bytes());
+        Self { pacer: self.pacers.get(key, url.authority()), ..self.clone() }
+    }
+
+    /// Returns a client for a server without which clients cannot pull or log in. It has a pacer of its own.
+    pub(crate) fn for_essential_server(&self, host: &str, patience: Duration) -> Self {
+        let mut pacer = Pacer::new(host, Delays::BRIEF);
+        pacer.patience = patience;
+        Self { pacer, ..self.clone() }
+    }
+
+    /// Returns a client that knows of no earlier pauses, for a job that stores its own.
+    #[must_use]
+    pub fn with_new_pacers(self) -> Self {
+        Self { pacers: Pacers::default(), ..self }
+    }
+
+    /// Lets each request wait while the server asks for that, and then be repeated. For jobs.
+    #[must_use]
+    pub fn patient(mut self) -> Self {
+        self.pacer.patience = JOB_PATIENCE;
+        self
+    }
+
+    pub fn pacer(&self) -> &Pacer {
+        &self.pacer
+    }
+
     fn build(
         networks: AllowedNetworks,
-        authorities: &[Certificate],
+        certificates: Vec<CertificateDer<'static>>,
         pinned: Option<(String, IpAddr)>,
     ) -> Result<Self, OutgoingError> {
         // An error means that another provider is already installed, which works as well.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let proxies = Proxies::from_environment()?;
+        let verifier = trust::verifier(Trusted::SystemAnd(certificates));
+        let mut tls = verifier.and_then(trust::client_config).ok_or(OutgoingError::NoCertificate)?;
+        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // Digests are of the bytes as they are stored, so no server or proxy may compress them on the way.
         let encoding = (header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let builder = || {
@@ -150,7 +200,7 @@ impl Client {
                 .default_headers(HeaderMap::from_iter([encoding.clone()]))
                 .redirect(Policy::none())
                 .referer(false)
-                .tls_certs_merge(authorities.iter().cloned())
+                .tls_backend_preconfigured(tls.clone())
                 .connect_timeout(CONNECT_TIMEOUT)
                 .dns_resolver(Arc::new(Resolver {
                     networks: networks.clone(),
@@ -168,6 +218,9 @@ impl Client {
             import_mark: None,
             has_export_agent: false,
             put_timeout: UPLOAD_TIMEOUT,
+            post_timeout: UPLOAD_TIMEOUT,
+            pacers: Pacers::default(),
+            pacer: Pacer::new("", Delays::USUAL),
         })
     }
 
@@ -228,14 +281,44 @@ impl Client {
         body: impl Into<Body>,
     ) -> Result<HttpResponse, OutgoingError> {
         let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-        let base = if method == Method::PUT { self.put_timeout } else { UPLOAD_TIMEOUT };
+        let base = if method == Method::PUT { self.put_timeout } else { self.post_timeout };
         let timeout = base + Duration::from_secs(length.unwrap_or(0) / MIN_UPLOAD_RATE);
         let request = self.uploads.request(method, url.clone()).headers(headers).body(body).timeout(timeout);
         self.send_once(url, request).await
     }
 
-    /// Checks the URL and sends the request. Follows no redirects.
-    async fn send_once(&self, url: &Url, request: RequestBuilder) -> Result<HttpResponse, OutgoingError> {
+    /// Sends a request, and follows no redirects. A patient client waits and repeats it as the server asks, unless its
+    /// body is a stream.
+    #[boxed]
+    async fn send_once(&self, url: &Url, mut request: RequestBuilder) -> Result<HttpResponse, OutgoingError> {
+        if self.pacer.patience.is_zero() {
+            return self.send_now(url, request).await;
+        }
+        let deadline = Instant::now() + self.pacer.patience;
+        let may_wait = |pause: Pause| Instant::now() + pause.left <= deadline;
+        loop {
+            let again = request.try_clone();
+            let send = async {
+                let response = self.send_now(url, request).await?;
+                match response.fault() {
+                    Some(fault @ Fault::SlowDown(_)) => {
+                        self.pacer.fails("", fault, &SlowDown(response.status()))
+                    }
+                    Some(Fault::Down) => {}
+                    _ => self.pacer.keeps_up(),
+                }
+                Ok(response)
+            };
+            let response = self.pacer.in_turn(deadline, send).await?;
+            let is_limited = matches!(response.fault(), Some(Fault::SlowDown(_)));
+            match again.filter(|_| is_limited && self.pacer.asked_pause().is_some_and(may_wait)) {
+                Some(again) => request = again,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    async fn send_now(&self, url: &Url, request: RequestBuilder) -> Result<HttpResponse, OutgoingError> {
         self.check(url).await?;
         let request =
             self.import_mark.iter().fold(request, |request, mark| request.header(IMPORT_HEADER, mark));
@@ -278,6 +361,10 @@ impl Client {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the server limits the requests of this node with status {0}")]
+struct SlowDown(StatusCode);
+
 fn forbidden_url(url: &Url, why: &'static str) -> OutgoingError {
     OutgoingError::Forbidden(url.host_str().unwrap_or("this URL").to_owned(), why)
 }
@@ -286,100 +373,4 @@ fn forbidden_url(url: &Url, why: &'static str) -> OutgoingError {
 fn redirect_location(response: &HttpResponse) -> Option<&str> {
     let redirects = matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308);
     response.header(header::LOCATION).filter(|_| redirects)
-}
-
-/// HTTP response whose body is not read yet.
-#[derive(Debug)]
-pub struct HttpResponse {
-    response: reqwest::Response,
-    started: Instant,
-    received: u64,
-    /// Number of bytes that [`Self::next`] still has to skip.
-    skipped: u64,
-}
-
-impl HttpResponse {
-    pub(crate) fn new(response: reqwest::Response) -> Self {
-        Self { response, started: Instant::now(), received: 0, skipped: 0 }
-    }
-
-    pub(crate) fn into_http(self) -> http::Response<Body> {
-        self.response.into()
-    }
-
-    pub fn status(&self) -> StatusCode {
-        self.response.status()
-    }
-
-    pub fn headers(&self) -> &HeaderMap {
-        self.response.headers()
-    }
-
-    /// Returns the first value of a header, if it is readable text.
-    pub fn header(&self, name: impl header::AsHeaderName) -> Option<&str> {
-        self.response.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok())
-    }
-
-    /// Returns the time for which the server asks to get no further request.
-    pub fn retry_after(&self) -> Option<Duration> {
-        parse_retry_after(self.header(header::RETRY_AFTER)?, SystemTime::now())
-    }
-
-    /// Returns all values of a header that are readable text, joined by commas (RFC 9110 §5.3).
-    pub(crate) fn joined_header(&self, name: impl header::AsHeaderName) -> String {
-        let values = self.response.headers().get_all(name).iter().filter_map(|value| value.to_str().ok());
-        values.collect::<Vec<_>>().join(", ")
-    }
-
-    /// Returns the URL of the response, after redirects.
-    pub fn url(&self) -> &Url {
-        self.response.url()
-    }
-
-    /// Lets [`Self::next`] leave out the first `count` bytes.
-    pub(crate) fn skip(&mut self, count: u64) {
-        self.skipped = count;
-    }
-
-    /// Returns the next bytes, or `None` at the end. Returns empty bytes while [`Self::skip`] leaves out the start of
-    /// the body. Cancel-safe.
-    ///
-    /// # Errors
-    /// [`OutgoingError::TooSlow`], and connection errors.
-    #[boxed]
-    pub async fn next(&mut self) -> Result<Option<Bytes>, OutgoingError> {
-        let chunk = self.response.chunk().await?;
-        self.received += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
-        let since = self.started.elapsed();
-        if chunk.is_some()
-            && since > RATE_CHECK_DELAY
-            && self.received / since.as_secs() < MIN_BYTES_PER_SECOND
-        {
-            return Err(OutgoingError::TooSlow);
-        }
-        Ok(chunk.map(|mut chunk| {
-            let skipped = chunk.len().min(usize::try_from(self.skipped).unwrap_or(usize::MAX));
-            self.skipped -= skipped as u64;
-            chunk.split_off(skipped)
-        }))
-    }
-
-    /// Reads the whole body, within a limit for its bytes and for the time.
-    ///
-    /// # Errors
-    /// [`OutgoingError::TooLarge`], [`OutgoingError::TooSlow`], and connection errors.
-    #[boxed]
-    pub async fn read(mut self, max_size: usize, timeout: Duration) -> Result<Bytes, OutgoingError> {
-        let all = async {
-            let mut body = BytesMut::new();
-            while let Some(chunk) = self.response.chunk().await? {
-                if body.len() + chunk.len() > max_size {
-                    return Err(OutgoingError::TooLarge(max_size));
-                }
-                body.extend_from_slice(&chunk);
-            }
-            Ok(body.freeze())
-        };
-        tokio::time::timeout(timeout, all).await.unwrap_or(Err(OutgoingError::TooSlow))
-    }
 }

@@ -344,7 +344,7 @@ mod tests {
     #[tokio::test]
     async fn a_refused_access_key_is_a_wrong_login() {
         let refusal = respond("400 Bad Request", r#"{"__type":"UnrecognizedClientException"}"#);
-        assert!(request(PRIVATE, refusal).await.0.expect_err("a refusal").is_wrong_login());
+        assert!(matches!(request(PRIVATE, refusal).await.0, Err(RemoteError::Denied(WRONG_ACCESS_KEY))));
         let expired =
             request(PRIVATE, respond("400 Bad Request", r#"{"__type":"ExpiredTokenException"}"#)).await.0;
         assert!(matches!(expired, Err(RemoteError::Denied(EXPIRED_ACCESS_KEY))), "{expired:?}");

@@ -1,10 +1,9 @@
-//! Finds out why a connection or a login failed, so that a message can name the remedy.
+//! Finds out why a connection failed, so that a message can name the remedy.
 
 use std::error::Error;
 use std::io;
 
 use crate::client::OutgoingError;
-use crate::remote::{EXPIRED_ACCESS_KEY, RemoteError, WRONG_ACCESS_KEY, WRONG_LOGIN};
 use crate::resolver::{PRIVATE_NETWORK, PrivateHost, UnknownHost};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,13 +35,6 @@ impl OutgoingError {
             },
             _ => ConnectionFailure::Other,
         }
-    }
-}
-
-impl RemoteError {
-    /// Whether the registry or its token server refuses the login itself. Repeated requests could lock the user out.
-    pub fn is_wrong_login(&self) -> bool {
-        matches!(self, Self::Denied(reason) if [WRONG_LOGIN, WRONG_ACCESS_KEY, EXPIRED_ACCESS_KEY].contains(reason))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Requests to an OpenID Connect issuer, and to the endpoints in its discovery document.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -15,6 +16,8 @@ use serde::Deserialize;
 
 use crate::client::{Client, HttpResponse, OutgoingError};
 use crate::failure::ConnectionFailure;
+use crate::fault::{Fault, ServerError};
+use crate::pacer::Pacer;
 
 /// Time limit of one request with its response. A client waits for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +29,7 @@ pub enum IssuerError {
     #[error("the provider cannot be reached: {}", advice(.0))]
     Unreachable(#[from] OutgoingError),
     #[error("the provider's {endpoint} answers with status {status}")]
-    Status { endpoint: &'static str, status: StatusCode },
+    Status { endpoint: &'static str, status: StatusCode, fault: Fault },
     #[error("the provider's {0} sends no valid answer")]
     Invalid(&'static str),
     #[error(transparent)]
@@ -57,15 +60,16 @@ fn advice(error: &OutgoingError) -> String {
     advice.to_owned()
 }
 
-impl IssuerError {
-    /// Whether the provider is down, as opposed to set up wrongly.
-    pub fn is_outage(&self) -> bool {
+impl ServerError for IssuerError {
+    fn fault(&self) -> Fault {
         match self {
-            Self::Unreachable(_) => true,
-            Self::Status { status, .. } => {
-                status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
-            }
-            _ => false,
+            Self::Unreachable(error) => error.fault(),
+            // Only the token endpoint gets the login of this cluster.
+            Self::Status { fault: Fault::LoginRefused, .. } => Fault::Forbidden,
+            Self::Status { fault, .. } => *fault,
+            Self::ClientRefused(_) => Fault::LoginRefused,
+            Self::CodeRefused => Fault::BadRequest,
+            Self::Invalid(_) | Self::Discovery(_) | Self::Keys(_) => Fault::Unusable,
         }
     }
 }
@@ -93,9 +97,23 @@ struct Refusal {
 
 /// Client for one issuer. Dropping one of its futures cancels the request.
 #[derive(Clone, Debug)]
-pub struct IssuerClient(pub Client);
+pub struct IssuerClient {
+    client: Client,
+    /// A refused secret must not keep the keys from being read.
+    exchanges: Pacer,
+}
 
 impl IssuerClient {
+    pub fn new(client: &Client, issuer: &str) -> Self {
+        let paced = || client.for_essential_server(issuer, Duration::ZERO);
+        Self { client: paced(), exchanges: paced().pacer().clone() }
+    }
+
+    /// See [`Pacer::refused_login`].
+    pub fn refused_secret(&self) -> Option<Arc<str>> {
+        self.exchanges.refused_login()
+    }
+
     #[boxed]
     pub async fn endpoints(&self, issuer: &str) -> Result<Endpoints, IssuerError> {
         let document =
@@ -120,16 +138,21 @@ impl IssuerClient {
         const ENDPOINT: &str = "token endpoint";
         let url = parse_url(ENDPOINT, endpoints.token.as_deref().unwrap_or_default())?;
         let (headers, form) = exchange.to_request(endpoints.needs_secret_in_form);
-        let (status, body) = read(self.0.upload(Method::POST, &url, headers, form)).await?;
-        if status.is_success() {
-            return serde_json::from_slice(&body).map_err(|_| IssuerError::Invalid(ENDPOINT));
-        }
-        Err(match serde_json::from_slice(&body) {
-            Ok(Refusal { error }) if error == "invalid_grant" => IssuerError::CodeRefused,
-            Ok(Refusal { error }) if error.ends_with("_client") => IssuerError::ClientRefused(quoted(&error)),
-            _ if status == StatusCode::UNAUTHORIZED => IssuerError::ClientRefused(status.to_string()),
-            _ => IssuerError::Status { endpoint: ENDPOINT, status },
-        })
+        let request = async {
+            let (status, fault, body) = read(self.client.upload(Method::POST, &url, headers, form)).await?;
+            let Some(fault) = fault else {
+                return serde_json::from_slice(&body).map_err(|_| IssuerError::Invalid(ENDPOINT));
+            };
+            Err(match serde_json::from_slice(&body) {
+                Ok(Refusal { error }) if error == "invalid_grant" => IssuerError::CodeRefused,
+                Ok(Refusal { error }) if error.ends_with("_client") => {
+                    IssuerError::ClientRefused(quoted(&error))
+                }
+                _ if fault == Fault::LoginRefused => IssuerError::ClientRefused(status.to_string()),
+                _ => IssuerError::Status { endpoint: ENDPOINT, status, fault },
+            })
+        };
+        self.exchanges.ask(ENDPOINT, request).await
     }
 
     #[boxed]
@@ -142,10 +165,14 @@ impl IssuerClient {
     }
 
     async fn get(&self, endpoint: &'static str, url: &str, headers: HeaderMap) -> Result<Bytes, IssuerError> {
-        match read(self.0.send(Method::GET, &parse_url(endpoint, url)?, headers)).await? {
-            (StatusCode::OK, body) => Ok(body),
-            (status, _) => Err(IssuerError::Status { endpoint, status }),
-        }
+        let request = async {
+            match read(self.client.send(Method::GET, &parse_url(endpoint, url)?, headers)).await? {
+                (_, None, body) => Ok(body),
+                (status, Some(fault), _) => Err(IssuerError::Status { endpoint, status, fault }),
+            }
+        };
+        // Callers limit these requests themselves, and find out with them whether the provider is back.
+        self.client.pacer().probe(endpoint, request).await
     }
 }
 
@@ -176,10 +203,10 @@ fn parse_url(endpoint: &'static str, url: &str) -> Result<Url, IssuerError> {
 
 async fn read(
     request: impl Future<Output = Result<HttpResponse, OutgoingError>>,
-) -> Result<(StatusCode, Bytes), OutgoingError> {
+) -> Result<(StatusCode, Option<Fault>, Bytes), OutgoingError> {
     let whole = async {
         let response = request.await?;
-        Ok((response.status(), response.read(MAX_RESPONSE_SIZE, TIMEOUT).await?))
+        Ok((response.status(), response.fault(), response.read(MAX_RESPONSE_SIZE, TIMEOUT).await?))
     };
     tokio::time::timeout(TIMEOUT, whole).await.unwrap_or(Err(OutgoingError::TooSlow))
 }

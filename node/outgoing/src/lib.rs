@@ -1,7 +1,8 @@
 //! Requests to servers outside the cluster: other registries, buckets, scanners, webhooks and identity providers.
 //!
 //! This crate limits what such requests can do: which addresses they reach, which redirects they follow, how much they
-//! read, and which hosts receive credentials. It is the only crate that uses `reqwest`. It knows nothing of this
+//! read, and which hosts receive credentials. It also says what an answer means ([`Fault`]), and when requests pause
+//! ([`Pacer`]). It is the only crate that uses `reqwest`. It knows nothing of this
 //! cluster's repositories.
 
 mod amazon;
@@ -12,10 +13,13 @@ mod client;
 mod ecr_token;
 mod failure;
 mod fallback_index;
+mod fault;
 mod inspect;
 mod issuer;
 mod login;
 mod networks;
+mod pace;
+mod pacer;
 mod pages;
 mod proxies;
 mod pull;
@@ -24,7 +28,9 @@ mod reason;
 mod referrers;
 mod remote;
 mod resolver;
+mod response;
 mod retry_after;
+mod root;
 pub mod source;
 mod tag_locks;
 
@@ -34,10 +40,13 @@ pub use bucket::{
 pub use client::{Client, HttpResponse, OutgoingError};
 pub use ecr_token::ecr_endpoint;
 pub use failure::ConnectionFailure;
+pub use fault::{Fault, ServerError};
 pub use inspect::PresentManifest;
 pub use issuer::{CodeExchange, IssuedTokens, IssuerClient, IssuerError};
 pub use login::{Login, MACHINE_ROLE_USER, temporary_secret};
 pub use networks::AllowedNetworks;
+pub use pace::Pause;
+pub use pacer::{JOB_PATIENCE, Pacer};
 pub use proxies::ProxyError;
 pub use push::{BandwidthLimit, LayerSource};
 pub use reason::ServerReason;

@@ -14,13 +14,16 @@ use reqwest::{Body, Method, StatusCode, Url};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::client::HttpResponse;
+use crate::client::{HttpResponse, OutgoingError};
+use crate::fault::{Fault, ServerError as _};
 use crate::remote::{RegistryAction, RegistryClient, RemoteError, check_status, scope};
 
 /// Number of parts of a layer that wait in memory until they are sent.
 const MAX_WAITING_PARTS: usize = 2;
 /// Maximum retries without progress before a push fails.
 const MAX_RETRIES: u32 = 5;
+/// Maximum number of times that one chunk is sent again because the registry asks to slow down.
+const MAX_WAITS: u32 = 20;
 /// Delay before the first retry. It grows with each further one.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const NO_LOCATION: RemoteError =
@@ -72,7 +75,7 @@ impl RegistryClient {
         limit: BandwidthLimit,
     ) -> Result<(), RemoteError> {
         let mut upload = BlobUpload::new(name, *digest, size, UploadMethod::Streamed);
-        let (mut farthest, mut failures) = (0, 0);
+        let (mut farthest, mut failures, mut waits) = (0, 0, 0);
         while let Some(request) = upload.request() {
             // A token can expire during a long push. This small request renews it, so that no whole chunk is rejected
             // and sent twice.
@@ -84,19 +87,25 @@ impl RegistryClient {
                 Ok(response) => {
                     accept(&mut upload, &response)?;
                     if request.body.end > farthest {
-                        (farthest, failures) = (request.body.end, 0);
+                        (farthest, failures, waits) = (request.body.end, 0, 0);
                     }
                     continue;
                 }
                 Err(error) => error,
             };
             match request.step {
+                _ if matches!(error, RemoteError::Outgoing(OutgoingError::Paused(_))) => return Err(error),
+                // The client cannot repeat a stream by itself, but waits before the next request.
+                UploadStep::Send if matches!(error.fault(), Fault::SlowDown(_)) && waits < MAX_WAITS => {
+                    waits += 1;
+                    continue;
+                }
                 UploadStep::Status => {}
                 UploadStep::Send
                     if failures < MAX_RETRIES
                         && !matches!(
-                            error,
-                            RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::LocalLayer(_)
+                            error.fault(),
+                            Fault::Forbidden | Fault::LoginRefused | Fault::Local
                         ) =>
                 {
                     failures += 1;

@@ -18,7 +18,9 @@ use reqwest::{Body, Method, StatusCode, Url};
 
 use crate::challenge::LoginMethod;
 use crate::client::{Client, HttpResponse, OutgoingError};
+use crate::fault::{Fault, ServerError};
 use crate::login::{Login, TokenCache};
+use crate::pacer::Pacer;
 use crate::reason::ServerReason;
 
 /// Time limit for reading a manifest or a token.
@@ -62,6 +64,9 @@ pub enum RemoteError {
     /// Rate limit of the registry, with the time to wait if the registry names one.
     #[error("the registry limits the requests of this node")]
     RateLimited(Option<Duration>),
+    /// Status 503 with the time to wait.
+    #[error("the registry is not available, and asks to wait")]
+    Busy(Duration),
     /// Request that the registry does not accept or support (status 4xx or 501).
     #[error("the registry refuses the request with status {0}{1}")]
     Refused(StatusCode, ServerReason),
@@ -81,6 +86,36 @@ pub enum RemoteError {
     /// Layer that this node cannot read. The registry did not cause this error.
     #[error("this node cannot read the layer that it sends: {0}")]
     LocalLayer(&'static str),
+    /// Failure or denial of the request for `/v2/`, which concerns all repositories.
+    #[error(transparent)]
+    AtRoot(Box<RemoteError>),
+}
+
+impl ServerError for RemoteError {
+    fn fault(&self) -> Fault {
+        match self {
+            Self::NotFound => Fault::Missing,
+            Self::Inaccessible(_) => Fault::Hidden,
+            Self::Denied(WRONG_LOGIN | WRONG_ACCESS_KEY | EXPIRED_ACCESS_KEY) | Self::NoRole(_) => {
+                Fault::LoginRefused
+            }
+            Self::Denied(_) | Self::Forbidden(_) => Fault::Forbidden,
+            Self::Refused(status, _) => match Fault::of_status(*status, None) {
+                Fault::BadRequest => Fault::BadRequest,
+                _ => Fault::Refused,
+            },
+            Self::InvalidResponse(_) => Fault::Unusable,
+            Self::RateLimited(after) => Fault::SlowDown(*after),
+            Self::Busy(after) => Fault::SlowDown(Some(*after)),
+            Self::Outgoing(OutgoingError::Paused(pause)) => pause.fault,
+            // A registry redirects to other servers for its blobs, so only its root shows that it is down.
+            Self::Outgoing(error) if error.fault() != Fault::Down => error.fault(),
+            Self::Outgoing(_) | Self::Unavailable(_) | Self::LoginRenewed => Fault::Failed,
+            Self::AtRoot(error) if error.fault() == Fault::Failed => Fault::Down,
+            Self::AtRoot(_) => Fault::LoginRefused,
+            Self::OwnCluster | Self::LocalLayer(_) => Fault::Local,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -105,6 +140,8 @@ pub struct RegistryClient {
     pub(crate) machine_role: Arc<Mutex<Option<AwsCredentialProvider>>>,
     /// Set if the registry offers ECR's API at its own address.
     pub(crate) ecr_region: Option<Region>,
+    /// See [`Self::for_pushes`].
+    pub(crate) pushes: bool,
 }
 
 /// Access that a token grants. `Push` includes pulling.
@@ -119,7 +156,35 @@ impl RegistryClient {
     /// Creates a client. `base` has no path, such as `https://registry-1.docker.io`.
     pub fn new(client: Client, base: Url, login: Option<Login>) -> Self {
         let (tokens, login_method, machine_role) = Default::default();
-        Self { client, base, login, tokens, login_method, machine_role, ecr_region: None }
+        Self { client, base, login, tokens, login_method, machine_role, ecr_region: None, pushes: false }
+            .paced_as("pulls")
+    }
+
+    /// Returns the client of a job that pushes. Its requests wait when the registry asks for that, and a limit on pulls
+    /// does not hold them up.
+    #[must_use]
+    pub fn for_pushes(self) -> Self {
+        let paced = self.paced_as("pushes");
+        Self { client: paced.client.patient(), pushes: true, ..paced }
+    }
+
+    /// Returns the same registry with separate pauses, for an import's downloads of manifests. A limit on pulls counts
+    /// only these, and must not hold up the layers of the images that it has allowed.
+    #[must_use]
+    pub fn for_manifests(&self) -> Self {
+        self.clone().paced_as("manifests")
+    }
+
+    fn paced_as(self, kind: &str) -> Self {
+        let login = self
+            .login
+            .iter()
+            .flat_map(|login| [&*login.user, &login.password, login.realm.as_deref().unwrap_or_default()]);
+        Self { client: self.client.for_server(&self.base, login.chain([kind])), ..self }
+    }
+
+    pub fn pacer(&self) -> &Pacer {
+        self.client.pacer()
     }
 
     /// With a region, treats the login as an access key for ECR's API at the registry's own address.
@@ -141,20 +206,6 @@ impl RegistryClient {
     pub(crate) fn url(&self, path: &str) -> Result<Url, RemoteError> {
         let url = self.base.join(&format!("/v2/{path}"));
         url.map_err(|_| RemoteError::InvalidResponse("its address is no valid URL"))
-    }
-
-    /// Checks that the registry responds and accepts the credentials.
-    #[boxed]
-    pub async fn ping(&self) -> Result<(), RemoteError> {
-        let (url, mut response) = (self.url("")?, self.discover_login_method().await?);
-        if response.status() == StatusCode::UNAUTHORIZED {
-            let authorization = self.log_in(&response, None).await?;
-            let headers = with_authorization(HeaderMap::new(), Some(authorization));
-            response = self.client.send(Method::GET, &url, headers).await?;
-        } else if response.status().is_success() && self.login.is_some() {
-            (response, _) = self.request_with_scope(Method::GET, &url, HeaderMap::new(), None).await?;
-        }
-        check_status(response).await.map(|_| ())
     }
 
     /// Downloads a manifest and compares it with `reference`, if that is a digest.
@@ -338,16 +389,17 @@ pub(crate) fn with_authorization(mut headers: HeaderMap, authorization: Option<S
 /// Turns a response with an error status into an error.
 pub(crate) async fn check_status(response: HttpResponse) -> Result<HttpResponse, RemoteError> {
     let status = response.status();
-    match status {
-        _ if status.is_success() => Ok(response),
-        StatusCode::NOT_FOUND => Err(RemoteError::NotFound),
-        StatusCode::UNAUTHORIZED => Err(RemoteError::Denied(WRONG_LOGIN)),
-        StatusCode::FORBIDDEN => Err(RemoteError::Forbidden(ServerReason::read(response).await)),
-        StatusCode::TOO_MANY_REQUESTS => Err(RemoteError::RateLimited(response.retry_after())),
-        StatusCode::LOOP_DETECTED => Err(RemoteError::OwnCluster),
-        _ if status.is_client_error() || status == StatusCode::NOT_IMPLEMENTED => {
-            Err(RemoteError::Refused(status, ServerReason::read(response).await))
+    let Some(fault) = response.fault() else { return Ok(response) };
+    Err(match fault {
+        _ if status == StatusCode::LOOP_DETECTED => RemoteError::OwnCluster,
+        Fault::Missing => RemoteError::NotFound,
+        Fault::LoginRefused => RemoteError::Denied(WRONG_LOGIN),
+        Fault::Forbidden => RemoteError::Forbidden(ServerReason::read(response).await),
+        Fault::SlowDown(Some(after)) if status.is_server_error() => RemoteError::Busy(after),
+        Fault::SlowDown(after) => RemoteError::RateLimited(after),
+        Fault::BadRequest | Fault::Refused => {
+            RemoteError::Refused(status, ServerReason::read(response).await)
         }
-        _ => Err(RemoteError::Unavailable(format!("status {status}{}", ServerReason::read(response).await))),
-    }
+        _ => RemoteError::Unavailable(format!("status {status}{}", ServerReason::read(response).await)),
+    })
 }

@@ -239,6 +239,7 @@ impl Node {
             registry: cluster.registry.clone(),
             is_edge: edge.is_some(),
         };
+        let providers = authenticator.tokens.providers.clone();
         let context = JobContext { images: images.clone(), authorizer, authenticator, holdings };
         runner.start(Worker::new(node, context, readiness.clone(), metrics.jobs.clone()));
         runner.start(JobScheduler::new(metadata.clone(), problems.clone()));
@@ -262,7 +263,13 @@ impl Node {
         runner.start(ReadinessCheck::new(readiness.clone()));
         runner.start(NetworkProbe::new(store.clone(), holders.clone()));
         runner.start(ClusterClockUpdater::new(metadata.clone(), cluster_clock.clone(), edge.clone()));
-        runner.start(NodeReporter::new(upstreams.clone(), readiness, cluster_clock, certificate.clone()));
+        runner.start(NodeReporter::new(
+            upstreams.clone(),
+            providers,
+            readiness,
+            cluster_clock,
+            certificate.clone(),
+        ));
         runner.start(NameReporter { metadata: metadata.clone(), node, name: config.name.clone() });
         runner.start(PullReporter::new(store.clone(), config.data_dir.join("pulls.txt")));
         runner.start(TrafficReporter::new(store.clone(), holders.server.clone()));

@@ -63,8 +63,7 @@ impl OutboundClient {
         self.client.as_ref().ok_or(OutboundError::NoClient)
     }
 
-    /// Returns the registry at `url`, logged in with a credential of the registry `registry_id`, and the log index of
-    /// the credential's last change.
+    /// Returns the registry at `url` for a job that pushes, logged in with a credential of the registry `registry_id`.
     #[boxed]
     pub async fn remote(
         &self,
@@ -72,12 +71,14 @@ impl OutboundClient {
         registry_id: &RegistryId,
         url: &str,
         credential: Option<&DocumentId>,
-    ) -> Result<(RegistryClient, Option<u64>), OutboundError> {
+    ) -> Result<RegistryClient, OutboundError> {
         let client = self.client()?.clone();
         let base: Url = url.parse().map_err(|_| OutboundError::Settings)?;
-        let Some(id) = credential else { return Ok((RegistryClient::new(client, base, None), None)) };
-        let (login, version) = self.login(store, registry_id, &base, id).await?;
-        Ok((RegistryClient::new(client, base, Some(login)), Some(version)))
+        let login = match credential {
+            Some(id) => Some(self.login(store, registry_id, &base, id).await?.0),
+            None => None,
+        };
+        Ok(RegistryClient::new(client, base, login).for_pushes())
     }
 
     /// Returns the client of a bucket. Its credential belongs to the cluster's default registry.

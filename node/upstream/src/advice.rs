@@ -1,6 +1,6 @@
 //! Explains errors of an upstream registry, with a remedy for the operator.
 
-use outgoing::{ConnectionFailure, OutgoingError, RemoteError};
+use outgoing::{ConnectionFailure, Fault, OutgoingError, Pause, RemoteError};
 use runtime::telemetry::log::error_chain;
 use store::credential::CredentialError;
 use store::outbound::OutboundError;
@@ -49,7 +49,11 @@ fn remote_advice(host: &str, error: &RemoteError, has_login: bool) -> String {
             let login = if has_login { "" } else { "; with --upstream-user its limit may be higher" };
             format!("{host} limits the requests of this node: wait{after}{login}")
         }
+        RemoteError::Outgoing(OutgoingError::Paused(Pause { fault: Fault::SlowDown(after), .. })) => {
+            remote_advice(host, &RemoteError::RateLimited(*after), has_login)
+        }
         RemoteError::Outgoing(error) => connection_advice(host, error),
+        RemoteError::AtRoot(error) => remote_advice(host, error, has_login),
         other => format!("{host}: {}", error_chain(other)),
     }
 }

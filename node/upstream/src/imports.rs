@@ -11,6 +11,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
+use outgoing::Fault;
 use proto::digest::{Algorithm, Digest};
 use proto::import::Import;
 use proto::upstream::{Upstream, UpstreamImport};
@@ -70,14 +71,10 @@ pub(super) fn can_do_without(
     error: &UpstreamError,
 ) -> bool {
     let Some(import) = &upstream.import else { return false };
-    let is_unusable = matches!(
-        error,
-        UpstreamError::Remote { .. } | UpstreamError::Paused { .. } | UpstreamError::Outbound(_)
-    );
+    let is_unusable = matches!(error, UpstreamError::Remote { .. } | UpstreamError::Outbound(_));
     let has_first_pass =
         |reader| RepositoryRecords::new(&import.name, repository).has_first_pass(&reader).unwrap_or(false);
     is_unusable
-        && !error.is_unusable()
-        && error.retry_after().is_none()
+        && !matches!(error.fault(), Fault::Unusable | Fault::SlowDown(_))
         && store.metadata().read_local().is_ok_and(has_first_pass)
 }

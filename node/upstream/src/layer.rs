@@ -237,9 +237,10 @@ async fn link_shared(
     unless_recalled(refuse_recalled_digest(upstreams.store(), repository, &digest))?;
     room_in_layer(upstreams.store(), repository, record.size, None)?;
     let server = server::server(upstreams, &repository.registry, upstream).await?;
-    match server.request(server.remote.offers_blob(&upstream.repository, &digest)).await {
+    match server.request(&upstream.repository, server.remote.offers_blob(&upstream.repository, &digest)).await
+    {
         Ok(()) => {}
-        Err(error) if error.is_outage() => return Err(error),
+        Err(error) if error.fault().is_outage() => return Err(error),
         // Not every registry answers `HEAD` as it answers `GET`.
         Err(_) => return Ok(false),
     }
@@ -281,7 +282,7 @@ async fn open_layer(
     unless_recalled(refuse_recalled_digest(upstreams.store(), repository, &digest))?;
     let server = server::server(upstreams, &repository.registry, upstream).await?;
     let name = upstream.repository.clone();
-    let (response, size) = server.request(server.remote.blob(&name, &digest, 0)).await?;
+    let (response, size) = server.request(&name, server.remote.blob(&name, &digest, 0)).await?;
     let max_size = room_in_layer(upstreams.store(), repository, 0, size)?;
     let rate = Arc::new(AtomicU64::new(upstream.rate()));
     Ok((RemoteLayer { server, repository: name, digest, size, max_size, rate }, response))
@@ -333,7 +334,7 @@ where
     let (this, filled) = (upstreams.clone(), fill(upload));
     upstreams.0.running.tasks.spawn(async move {
         let outcome = filled.await;
-        if let Some(error) = outcome.as_ref().err().filter(|error| !error.is_outage()) {
+        if let Some(error) = outcome.as_ref().err().filter(|error| !error.fault().is_outage()) {
             let reason = error_chain(error);
             tracing::warn!(repository = %key.0, %digest, reason, "cannot store a layer from upstream");
         }

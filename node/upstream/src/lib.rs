@@ -7,7 +7,6 @@
 
 mod advice;
 pub mod assignment;
-mod circuit_breaker;
 pub mod edge_layer;
 mod error;
 mod fetched;
@@ -64,7 +63,6 @@ use store::{ManifestRefusal, Store};
 use tokio_util::task::TaskTracker;
 
 pub use advice::{advice, connection_advice};
-pub use circuit_breaker::{Pause, PauseReason};
 pub use cluster_core::plan::fetch::{Fetcher, Freshness, REFRESH_TIMEOUT};
 pub use error::{UpstreamError, UpstreamResult};
 pub use imports::{import_mark, import_settings, imports_of, source_of};
@@ -206,7 +204,7 @@ impl Upstreams {
     }
 
     /// Tests a registry and its credential with one small request. If an image is given, returns its digest, provided
-    /// that the registry sends it.
+    /// that the registry sends it. It is sent also during a pause, and its success ends that.
     #[boxed]
     pub async fn test(
         &self,
@@ -220,6 +218,9 @@ impl Upstreams {
             Some((name, reference)) => remote.resolve(name, reference).await,
             None => remote.ping().await.map(|()| None),
         };
+        if response.is_ok() {
+            remote.pacer().resume();
+        }
         response.map_err(|source| UpstreamError::Remote { host: remote.host(), source })
     }
 }
@@ -324,7 +325,10 @@ fn missing(upstream: &Upstream) -> UpstreamError {
 
 /// Logs a failed refresh. Outages and missing images are logged elsewhere, with one line for many pulls.
 fn log_refresh_error(repository: &RepositoryId, error: &Arc<UpstreamError>) {
-    if !error.is_outage() && !error.is_missing() && STALE_LOG.count(tokio::time::Instant::now()).is_some() {
+    if !error.fault().is_outage()
+        && !error.fault().is_missing()
+        && STALE_LOG.count(tokio::time::Instant::now()).is_some()
+    {
         let reason = error_chain(error);
         tracing::warn!(%repository, reason, "cannot refresh from upstream: served the cached content");
     }

@@ -9,6 +9,7 @@ use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
 use futures::StreamExt as _;
 use macros::boxed;
+use outgoing::Fault;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
 use proto::name::Reference;
@@ -86,7 +87,7 @@ async fn fetch_referrers(
     // Read first: a referrer that arrives during the request may be newer than the list.
     let known = known_referrers(upstreams.store(), repository, &subject).map_err(UpstreamError::from)?;
     let (listed, is_complete) =
-        server.request(server.remote.referrers(&upstream.repository, &subject)).await?;
+        server.request(&upstream.repository, server.remote.referrers(&upstream.repository, &subject)).await?;
     if is_complete {
         let withdrawn = known.into_iter().filter(|referrer| !listed.contains(referrer)).collect();
         drop_withdrawn(upstreams, repository, upstream, subject, withdrawn, withdrawals).await?;
@@ -101,9 +102,9 @@ async fn fetch_referrers(
     while let Some(fetched) = fetches.next().await {
         match fetched {
             // Deleted upstream since it was listed.
-            Err(error) if error.is_missing() => {}
+            Err(error) if error.fault().is_missing() => {}
             // For example a manifest of an unsupported type. The other referrers are still fetched.
-            Err(error) if error.is_unusable() => {
+            Err(error) if error.fault() == Fault::Unusable => {
                 uses_full_ttl = false;
                 let reason = error_chain(&error);
                 tracing::warn!(%repository, %subject, reason, "cannot store a referrer from upstream");
@@ -138,7 +139,7 @@ pub async fn refresh_attachments(
         for tag in BTreeSet::from_iter(tags.into_iter().map(|(tag, _)| tag).chain(cosign_tags(&part))) {
             upstreams.forget_missing(repository, upstream, &Reference::Tag(tag.clone()));
             match fetch_attached_tag(upstreams, repository, upstream, &tag).await {
-                Err(error) if error.is_missing() => {
+                Err(error) if error.fault().is_missing() => {
                     _ = drop_withdrawn_tag(upstreams, repository, upstream, &tag, Withdrawals::Always).await
                 }
                 fetched => unless_absent(fetched)?,

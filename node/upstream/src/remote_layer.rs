@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
-use outgoing::{HttpResponse, RemoteError, StatusCode};
+use outgoing::{Fault, HttpResponse, RemoteError, ServerError as _, StatusCode};
 use proto::digest::{Digest, Hasher};
 use proto::name::RepositoryName;
 use runtime::telemetry::log::error_chain;
@@ -23,6 +23,8 @@ const MAX_RETRIES: u32 = 5;
 const MIN_PROGRESS: u64 = 1 << 20;
 /// Time before the first retry. It grows with each retry.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Longest wait that the registry may ask for. Clients wait, too.
+const MAX_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub(super) struct RemoteLayer {
@@ -121,7 +123,7 @@ impl Download {
                 Err(RemoteError::Outgoing(error)) if self.response.is_some() => {
                     RemoteError::Unavailable(format!("{}: {}", self.received(), error_chain(&error)))
                 }
-                Err(error @ (RemoteError::Outgoing(_) | RemoteError::Unavailable(_))) => error,
+                Err(error) if matches!(error.fault(), Fault::Failed | Fault::SlowDown(_)) => error,
                 Err(source) => return Err(UpstreamError::Remote { host, source }),
             };
             if self.offset.saturating_sub(self.failed_at) >= MIN_PROGRESS {
@@ -129,14 +131,18 @@ impl Download {
             }
             self.failed_at = self.offset;
             self.failures += 1;
-            if self.failures > MAX_RETRIES {
-                let outcome: Result<(), RemoteError> = Err(failure);
-                self.layer.server.record(&outcome);
-                return outcome.map(|()| None).map_err(|source| UpstreamError::Remote { host, source });
+            let delay = (RETRY_DELAY * self.failures).max(failure.fault().retry_after().unwrap_or_default());
+            if self.failures > MAX_RETRIES || delay > MAX_DELAY {
+                let RemoteLayer { server, repository, .. } = &self.layer;
+                return server
+                    .remote
+                    .probe(Some(repository), async { Err(failure) })
+                    .await
+                    .map_err(|source| server.error(source));
             }
             let (digest, reason) = (self.layer.digest, error_chain(&failure));
             tracing::debug!(%digest, host, reason, "resuming the download of a layer");
-            tokio::time::sleep(RETRY_DELAY * self.failures).await;
+            tokio::time::sleep(delay).await;
             self.response = None;
         }
     }

@@ -10,6 +10,7 @@ use cluster_core::{format_level, state};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use macros::boxed;
+use outgoing::Fault;
 use proto::digest::Digest;
 use proto::image_manifests::entries;
 use proto::name::{Reference, Tag};
@@ -63,7 +64,7 @@ pub async fn fetch_layers(
     }
     let import = |layer| async move {
         match fetch_layer(upstreams, repository, upstream, layer).await {
-            Err(error) if error.is_deleted() => {
+            Err(error) if error.fault() == Fault::Missing => {
                 Err(Arc::new(UpstreamError::MissingLayer { url: upstream.url.clone(), layer }))
             }
             fetched => fetched,
@@ -91,7 +92,8 @@ pub fn complete_tag(
     let (upstream, name) = (upstream.clone(), tag.clone());
     let work = |upstreams: Upstreams, id| async move {
         let fetched = fetch_needed(&upstreams, &id, &upstream, &name, image).await;
-        let is_interrupted = fetched.as_ref().is_err_and(|error| error.is_outage() || error.is_missing());
+        let is_interrupted =
+            fetched.as_ref().is_err_and(|error| error.fault().is_outage() || error.fault().is_missing());
         end_answer(&upstreams, &id, &upstream, &name, image, is_interrupted).map_err(UpstreamError::from)?;
         fetched.inspect_err(|error| log_failure(&id, image, error))
     };
@@ -191,7 +193,7 @@ async fn store_again(
 
 /// Outages and a lack of room are logged elsewhere.
 pub(super) fn log_failure(repository: &RepositoryId, digest: Digest, error: &Arc<UpstreamError>) {
-    if !error.is_outage() && !error.is_storage_failure() {
+    if !error.fault().is_outage() && !error.is_storage_failure() {
         tracing::warn!(%repository, %digest, reason = %error_chain(error), "could not fetch all parts of an image");
     }
 }

@@ -12,7 +12,7 @@ use cluster_core::plan::fetch::{
     self, Answers, Download, Fetcher, Freshness, MAX_STEPS, Refusal, Reply, Request, Served, Step,
 };
 use cluster_core::state;
-use outgoing::{RemoteError, RemoteManifest};
+use outgoing::{Fault, RemoteError, RemoteManifest};
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 use proto::name::Reference;
@@ -208,14 +208,14 @@ impl<'a> Run<'a> {
         let (name, at_ms) = (&upstream.repository, upstreams.store().clock().now_ms());
         self.asked_ms.get_or_insert(at_ms);
         let reply = if downloads {
-            let sent = server.request(server.remote.manifest(name, &reference)).await;
+            let sent = server.request(name, server.remote.manifest(name, &reference)).await;
             sent.and_then(|sent| self.parse(server.remote.host(), &reference, sent))
         } else {
-            let named = server.request(server.remote.resolve_strictly(name, &reference)).await;
+            let named = server.request(name, server.remote.resolve_strictly(name, &reference)).await;
             named.map(|named| named.map_or(Reply::Unnamed, Reply::Names))
         };
-        let reply =
-            reply.or_else(|error| if error.is_deleted() { Ok(Reply::Deleted) } else { Err(error) })?;
+        let reply = reply
+            .or_else(|error| if error.fault() == Fault::Missing { Ok(Reply::Deleted) } else { Err(error) })?;
         self.answers.add(reference, at_ms, reply);
         Ok(())
     }

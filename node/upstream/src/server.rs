@@ -1,33 +1,32 @@
-//! Sends requests to an upstream registry through a circuit breaker, for one registry of this cluster.
+//! Sends requests to an upstream registry through its pacer, for one registry of this cluster.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use outgoing::{Login, RegistryClient, RemoteError, Url};
 use parking_lot::Mutex;
 use proto::identity::RegistryId;
 use proto::import::Import;
+use proto::name::RepositoryName;
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
-use runtime::telemetry::log::error_chain;
 use store::outbound::OutboundError;
 use store::{RegistryError, Store, credential};
 
-use crate::circuit_breaker::{CircuitBreaker, OutageChange, PauseReason};
 use crate::{UpstreamError, Upstreams, import_mark};
 
 /// Time by which limited downloads may be ahead of their rate. Shorter sleeps would be rounded up.
 const MAX_BURST: Duration = Duration::from_millis(50);
 
-/// Upstream registry. Clones share the tokens and the circuit breaker.
+/// Upstream registry. Clones share the tokens and the pauses.
 #[derive(Clone)]
 pub struct Server {
     /// Client that also keeps the registry's access tokens.
     pub remote: RegistryClient,
-    breaker: CircuitBreaker,
-    manifest_breaker: CircuitBreaker,
     /// Time at which the limited downloads so far would have ended at their rate.
     paced_until: Arc<Mutex<Instant>>,
 }
@@ -99,14 +98,9 @@ pub(super) async fn connect(
 
 impl Server {
     fn new(remote: RegistryClient) -> Self {
-        let (breaker, manifest_breaker) = Default::default();
-        Self { remote, breaker, manifest_breaker, paced_until: Arc::new(Mutex::new(Instant::now())) }
-    }
-
-    /// Returns the same registry with separate pauses, for an import's downloads of manifests. A limit on pulls counts
-    /// only these, and must not hold up the layers of the images that it has allowed.
-    pub fn for_manifests(&self) -> Self {
-        Self { breaker: self.manifest_breaker.clone(), ..self.clone() }
+        // The settings or the credential are new, so earlier failures may be over.
+        remote.pacer().resume();
+        Self { remote, paced_until: Arc::new(Mutex::new(Instant::now())) }
     }
 
     /// Creates a client of its own for the source of an import, which need not be stored yet.
@@ -143,49 +137,37 @@ impl Server {
         }
     }
 
-    /// Sends a request, unless requests are paused.
+    /// Sends a request about a repository, unless requests are paused.
     pub async fn request<T>(
         &self,
+        repository: &RepositoryName,
         request: impl Future<Output = Result<T, RemoteError>>,
     ) -> Result<T, UpstreamError> {
-        match self.breaker.remaining_pause(Instant::now()) {
-            Some(pause) => Err(UpstreamError::Paused { host: self.remote.host(), pause }),
-            None => self.probe(request).await,
-        }
+        self.remote.ask(Some(repository), request).await.map_err(|source| self.error(source))
     }
 
-    /// Like [`Self::request`], but also during a pause after failures. A success ends that pause.
-    pub async fn probe<T>(
-        &self,
-        request: impl Future<Output = Result<T, RemoteError>>,
-    ) -> Result<T, UpstreamError> {
-        let (host, pause) = (self.remote.host(), self.breaker.remaining_pause(Instant::now()));
-        if let Some(pause) = pause.filter(|pause| pause.reason != PauseReason::Failures) {
-            return Err(UpstreamError::Paused { host, pause });
-        }
-        let outcome = request.await;
-        self.record(&outcome);
-        outcome.map_err(|source| match (source, self.breaker.remaining_pause(Instant::now())) {
-            // Clients learn how long this node pauses.
-            (RemoteError::RateLimited(None), Some(pause)) => UpstreamError::Paused { host, pause },
-            (source, _) => UpstreamError::Remote { host, source },
-        })
+    pub fn error(&self, source: RemoteError) -> UpstreamError {
+        UpstreamError::Remote { host: self.remote.host(), source }
     }
+}
 
-    /// Records the result of a request. Logs when an outage begins and when it ends.
-    pub(super) fn record<T>(&self, outcome: &Result<T, RemoteError>) {
-        let (change, host) = (self.breaker.record(outcome, Instant::now()), self.remote.host());
-        match (change, outcome) {
-            (Some(OutageChange::Began), Err(error)) => {
-                let reason = error_chain(error);
-                tracing::warn!(
-                    host,
-                    reason,
-                    "an upstream registry does not respond: serving cached images, which may be out of date"
-                );
-            }
-            (Some(OutageChange::Ended), _) => tracing::info!(host, "the upstream registry responds again"),
-            _ => {}
-        }
-    }
+/// Returns the reason if upstream has lately refused this node the present login of a cache.
+pub fn refused_login(
+    upstreams: &Upstreams,
+    registry: &RegistryId,
+    url: &str,
+    credential: &str,
+) -> Option<Arc<str>> {
+    let id = credential::id_from_arn(credential)?;
+    let stored = upstreams.store().document(registry, RegistryDocument::Credential, &id).ok()??;
+    let (registry, credential) = (registry.clone(), Some((id, stored.changed_index)));
+    let key = ServerKey { registry, url: url.to_owned(), credential, import: None };
+    upstreams.0.servers.lock().peek(&key)?.remote.pacer().refused_login()
+}
+
+/// Returns the registries for which [`refused_login`] may have a result.
+pub fn registries_with_refusals(upstreams: &Upstreams) -> BTreeSet<RegistryId> {
+    let servers = upstreams.0.servers.lock();
+    let refused = servers.iter().filter(|(_, server)| server.remote.pacer().refused_login().is_some());
+    refused.map(|(key, _)| key.registry.clone()).collect()
 }

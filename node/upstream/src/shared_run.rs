@@ -64,7 +64,7 @@ pub(super) async fn finish(run: &mut Run<'_>) -> UpstreamResult<Resolved> {
         Ok(Resolved { manifest: Some((found, _)), freshness: Freshness::Current, .. }) => {
             matches!(reference, Reference::Tag(_)).then_some(Outcome::Names(found.digest))
         }
-        Err(error) if error.is_missing() => Some(Outcome::Missing),
+        Err(error) if error.fault().is_missing() => Some(Outcome::Missing),
         Err(error) if error.is_recalled() => {
             tagged_image(run).map_err(UpstreamError::from)?.map(Outcome::Keeps)
         }
@@ -74,7 +74,7 @@ pub(super) async fn finish(run: &mut Run<'_>) -> UpstreamResult<Resolved> {
         let key = AnswerKey::new(repository, upstream, reference.clone());
         upstreams.0.answers.lock().put(key, Answer { at_ms, outcome });
     }
-    if !done.as_ref().is_err_and(UpstreamError::is_outage) {
+    if !done.as_ref().is_err_and(|error| error.fault().is_outage()) {
         upstreams.0.silent.lock().pop(&upstream.url);
     }
     Ok(done?)

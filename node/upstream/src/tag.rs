@@ -26,7 +26,7 @@ pub(super) async fn finish(run: &mut Run<'_>) -> UpstreamResult<Resolved> {
             drop(complete_tag(upstreams, repository, upstream, tag, *image));
         }
         (Err(error), Some(_))
-            if error.is_missing()
+            if error.fault().is_missing()
                 && asked_ms.is_some()
                 && upstream.import.is_none()
                 && !drop_withdrawn_tag(upstreams, repository, upstream, tag, Withdrawals::UnlessGated)

@@ -54,13 +54,13 @@ pub async fn tags(
                 let own = Page { items: Vec::new(), more: false };
                 Ok(Some((merge(own, &tags, after, limit), Freshness::Current)))
             }
-            Err(error) if error.is_missing() => Ok(None),
+            Err(error) if error.fault().is_missing() => Ok(None),
             Err(error) => Err(error),
         };
     };
     Ok(Some(match tokio::time::timeout(LIST_TIMEOUT, listed).await {
         Ok(Ok(tags)) => (merge(own, &tags, after, limit), Freshness::Current),
-        Ok(Err(error)) if error.is_missing() => (own, Freshness::Current),
+        Ok(Err(error)) if error.fault().is_missing() => (own, Freshness::Current),
         Ok(Err(error)) => {
             log_refresh_error(repository, &error);
             (own, Freshness::Stale(None))
@@ -83,7 +83,8 @@ pub(super) async fn upstream_tags(
     let upstream = upstream.clone();
     let work = |upstreams: Upstreams, key: RepositoryId| async move {
         let server = server::server(&upstreams, &key.registry, &upstream).await?;
-        let mut tags = server.request(server.remote.tags_to_pull(&upstream.repository)).await?;
+        let mut tags =
+            server.request(&upstream.repository, server.remote.tags_to_pull(&upstream.repository)).await?;
         tags.sort();
         tags.dedup();
         let tags: Arc<[Tag]> = tags.into();

@@ -11,6 +11,7 @@ use cluster_core::plan::cool_down::{held_at, is_new};
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state::{self, tag_watch};
 use macros::boxed;
+use outgoing::Fault;
 use parking_lot::Mutex;
 use proto::cool_down::{CoolDown, Hold, TagWatch};
 use proto::digest::Digest;
@@ -192,9 +193,9 @@ pub async fn look_up_upstream(
 ) -> Result<Option<Digest>, UpstreamError> {
     let (server, name) =
         (server::server(upstreams, &repository.registry, upstream).await?, &upstream.repository);
-    match server.request(server.remote.resolve_strictly(name, reference)).await {
-        Err(error) if error.is_deleted() => Ok(None),
-        Ok(None) => Ok(Some(server.request(server.remote.manifest(name, reference)).await?.digest)),
+    match server.request(name, server.remote.resolve_strictly(name, reference)).await {
+        Err(error) if error.fault() == Fault::Missing => Ok(None),
+        Ok(None) => Ok(Some(server.request(name, server.remote.manifest(name, reference)).await?.digest)),
         found => found,
     }
 }

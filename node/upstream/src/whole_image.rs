@@ -12,7 +12,7 @@ use cluster_core::state::image::{Addition, Extent, Whole, whole};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use macros::boxed;
-use outgoing::RemoteError;
+use outgoing::Fault;
 use proto::digest::Digest;
 use proto::image_manifests::{MAX_MANIFESTS, TooManyManifests};
 use proto::name::Reference;
@@ -78,7 +78,7 @@ pub async fn fetch_whole_image(
         Err(_) => fetch.await,
     };
     let Err(error) = fetched else { return Ok(()) };
-    let is_usable = if error.is_outage() || is_denial(&error) {
+    let is_usable = if error.fault().is_outage() || error.fault() == Fault::Forbidden {
         has_all_parts(upstreams.store(), repository, &image).await.map_err(UpstreamError::from)?
     } else {
         requester == Requester::Job && is_whole().await?
@@ -258,7 +258,7 @@ async fn fetch_entry(
     // A remembered answer does not tell a missing platform from a denied one.
     upstreams.forget_missing(repository, upstream, &Reference::Digest(digest));
     match retry(MAX_PAUSES, || fetch_by_digest(upstreams, repository, upstream, digest), short_pause).await {
-        Err(error) if error.is_withheld() => Err(error),
+        Err(error) if error.fault().is_withheld() => Err(error),
         fetched => unless_absent(fetched),
     }
 }
@@ -287,14 +287,10 @@ async fn complete_part(
 
 /// Returns the pause that a rate limit demands, if it is short.
 fn short_pause(error: &Arc<UpstreamError>) -> Option<Duration> {
-    error.retry_after().filter(|pause| *pause <= MAX_PAUSE)
+    error.fault().retry_after().filter(|pause| *pause <= MAX_PAUSE)
 }
 
 pub(super) async fn is_whole(store: &Store, repository: &RepositoryId, image: &Digest) -> Result<bool> {
     let reader = store.metadata().read().await?;
     tokio::task::block_in_place(|| has_whole_image(store, &reader, repository, image))
-}
-
-fn is_denial(error: &UpstreamError) -> bool {
-    matches!(error, UpstreamError::Remote { source: RemoteError::Denied(_) | RemoteError::Forbidden(_), .. })
 }

@@ -58,8 +58,14 @@ pub(super) async fn drop_withdrawn(
         return Ok(false);
     }
     let server = server::server(upstreams, &repository.registry, upstream).await?;
-    match server.request(server.remote.resolve(&upstream.repository, &Reference::Digest(subject))).await {
-        Err(error) if error.is_missing() => return Ok(false),
+    match server
+        .request(
+            &upstream.repository,
+            server.remote.resolve(&upstream.repository, &Reference::Digest(subject)),
+        )
+        .await
+    {
+        Err(error) if error.fault().is_missing() => return Ok(false),
         found => found?,
     };
     let mut has_dropped = false;

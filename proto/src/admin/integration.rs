@@ -93,7 +93,7 @@ pub struct DeadLetter {
     pub reason: String,
     /// Time of the last attempt.
     pub at_ms: u64,
-    /// Exports only: earliest time of the next automatic attempt. Absent: only a run that a person starts tries again.
+    /// Earliest time of the next automatic attempt. Absent: only a run that a person starts tries again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_ms: Option<u64>,
 }

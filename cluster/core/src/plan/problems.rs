@@ -10,12 +10,14 @@ mod cluster;
 mod edges;
 mod facts;
 mod history;
+mod login;
 mod network;
 mod node;
 mod password;
 mod problem;
 mod robot;
 mod scanning;
+mod set_aside;
 mod time;
 
 use proto::admin::Health;
@@ -23,13 +25,12 @@ use proto::admin::Health;
 pub use bucket::bucket_failures;
 pub use cache::StoppedCache;
 pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, release_problem, reported_problems};
-pub use facts::{
-    ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
-};
+pub use facts::{ClusterFacts, FailedJob, ObservedNode, ScheduledBackups};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
 pub use robot::{ExpiringRobot, needs_warning};
 pub use scanning::{FailedSource, ScanGate, ScanningFacts};
+pub use set_aside::{IncompleteImport, SetAside};
 
 /// Returns the verdict on a cluster with these problems: that of the worst one.
 pub fn health(problems: &[Problem]) -> Health {
@@ -41,6 +42,9 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
     problems.extend(bucket::bucket_problems(facts));
+    problems.extend(login::refused_logins(&facts.nodes));
+    problems.extend(facts.set_aside.iter().map(set_aside::set_aside));
+    problems.extend(facts.incomplete_imports.iter().map(set_aside::incomplete_import));
     problems.extend(facts.stopped_caches.iter().map(cache::deletions_stopped));
     problems.extend(cache::full(&facts.nodes));
     problems.extend(cache::stuck_tags(&facts.nodes));

@@ -41,7 +41,7 @@ impl Target {
                 let credential = schedule.credential.as_deref().map(str::parse::<DocumentId>).transpose();
                 let credential = credential.map_err(|_| OutboundError::Settings)?;
                 let remote = store.outbound().remote(store, &current.registry, &url, credential.as_ref());
-                let (client, _) = remote.await?;
+                let client = remote.await?;
                 Ok(Self::Registry(Box::new(BackupRepository::start(client, repository, export).await?)))
             }
             BackupTarget::Bucket(_) => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use auth::actor::Actor;
 use macros::boxed;
-use outgoing::{Login, RegistryClient};
+use outgoing::{Fault, Login, RegistryClient, ServerError as _};
 use proto::admin::caches::{CacheInfo, ShownCache};
 use proto::admin::setting::{Changed, Difference, SettingUpdate};
 use proto::cool_down::{NewImages, WhenDeleted};
@@ -153,7 +153,7 @@ async fn refuse_wrong_login(control: &Control, url: &str, login: Login) -> Resul
     let client = control.store.outbound().client().map_err(Error::conflict)?.clone();
     let upstream = RegistryClient::new(client, url.parse().map_err(Error::invalid)?, Some(login));
     match tokio::time::timeout(LOGIN_TIMEOUT, upstream.ping()).await {
-        Ok(Err(error)) if error.is_wrong_login() => {
+        Ok(Err(error)) if error.fault() == Fault::LoginRefused => {
             Err(Error::Conflict(format!("{error}; the cache keeps its login")))
         }
         _ => Ok(()),

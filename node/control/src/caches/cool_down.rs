@@ -195,7 +195,8 @@ impl CoolDownChecks {
         let check = |DueTag { name: (repository, tag), upstream, is_repeat }| async move {
             let checked = check_held_tag(upstreams, &repository, &upstream, &tag).await;
             // The circuit breaker limits the requests of an outage, and logs it.
-            let failure = checked.err().filter(|error| !error.is_outage() && !error.is_storage_failure());
+            let failure =
+                checked.err().filter(|error| !error.fault().is_outage() && !error.is_storage_failure());
             if let Some(error) = &failure {
                 let reason = advice(error, upstream.credential.is_some());
                 tracing::info!(%repository, %tag, reason, "cool-down: cannot compare a tag with upstream");

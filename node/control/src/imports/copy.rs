@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;
 use node_core::images;
-use outgoing::source::SourceImage;
+use outgoing::{Fault, source::SourceImage};
 use parking_lot::Mutex;
 use proto::admin::imports::PassCounts;
 use proto::digest::Digest;
@@ -161,8 +161,7 @@ impl<'a> RepositoryCopy<'a> {
                 let copied =
                     self.copy_nested(&attachment, Nesting { depth, has_new_subject: is_new }, visited).await;
                 if let Err(error) = copied {
-                    let failure =
-                        self.repository.source.failure(self.repository.item(&attachment), error).await?;
+                    let failure = self.repository.source.failure(self.repository.item(&attachment), error)?;
                     self.failures.lock().push(failure);
                 }
             }
@@ -190,7 +189,7 @@ impl<'a> RepositoryCopy<'a> {
     ) -> ImportResult<()> {
         let SourceRepository { source, id, .. } = self.repository;
         for (digest, error) in withheld {
-            let mut failure = source.failure(format!("{}@{digest}", id.name), error).await?;
+            let mut failure = source.failure(format!("{}@{digest}", id.name), error)?;
             failure.remark.reason.insert_str(0, &format!("a platform of {}: ", self.repository.item(image)));
             self.failures.lock().push(failure);
         }
@@ -267,7 +266,7 @@ impl<'a> RepositoryCopy<'a> {
 
     /// Passes on the result of a step. If that is a rate limit, first keeps the manifests that were downloaded.
     async fn keep_if_limited(&self, result: ImportResult<()>, parts: &[Part]) -> ImportResult<()> {
-        if result.as_ref().is_err_and(ImportError::is_rate_limit) {
+        if result.as_ref().is_err_and(|error| error.fault().retry_after().is_some()) {
             for Part { digest, manifest, content } in parts {
                 if self.repository.known_manifest(*digest)?.is_none() {
                     self.repository.source.kept_manifests().keep(*digest, manifest, content).await?;
@@ -306,11 +305,17 @@ impl<'a> RepositoryCopy<'a> {
             if parts.read.iter().all(|part| part.digest != child.digest) {
                 match self.read_parts(child.digest, depth, parts).await {
                     // An entry without a type may be a layer.
-                    Err(error) if error.is_missing() && child.media_type.is_empty() => {
-                        self.copy_blob(&Descriptor { foreign: error.is_absent(), ..child.clone() }).await?
+                    Err(error) if error.fault().is_missing() && child.media_type.is_empty() => {
+                        self.copy_blob(&Descriptor {
+                            foreign: error.fault() == Fault::Missing,
+                            ..child.clone()
+                        })
+                        .await?
                     }
-                    Err(error) if error.is_absent() => {}
-                    Err(error) if error.is_withheld() => drop(parts.withheld.insert(child.digest, error)),
+                    Err(error) if error.fault() == Fault::Missing => {}
+                    Err(error) if error.fault().is_withheld() => {
+                        drop(parts.withheld.insert(child.digest, error))
+                    }
                     read => read?,
                 }
             }
@@ -341,8 +346,10 @@ impl<'a> RepositoryCopy<'a> {
             }
             match fetched {
                 // Clients get such a layer from its own URLs.
-                Err(error) if error.is_missing() && blob.foreign => return Ok(()),
-                Err(error) if error.is_absent() => return Err(ImportError::MissingBlob(digest)),
+                Err(error) if error.fault().is_missing() && blob.foreign => return Ok(()),
+                Err(error) if error.fault() == Fault::Missing => {
+                    return Err(ImportError::MissingBlob(digest));
+                }
                 fetched => fetched?,
             }
             if is_first {

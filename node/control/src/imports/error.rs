@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
-use outgoing::RemoteError;
+use outgoing::{Fault, JOB_PATIENCE, OutgoingError, RemoteError};
 use proto::digest::Digest;
 use proto::manifest::ManifestError;
 use runtime::telemetry::log::error_chain;
 use store::{ManifestRefusal, RegistryError};
-use upstream::{Pause, PauseReason, UpstreamError, advice};
+use upstream::{UpstreamError, advice};
 
 pub(super) type ImportResult<T> = Result<T, ImportError>;
 
@@ -42,36 +42,25 @@ pub(super) enum Impact {
     Lasting,
     /// Concerns one item, and may pass.
     Passing,
-    /// Concerns one item if the source still responds, and otherwise all.
-    Unclear,
     /// Ends the pass.
     All,
 }
 
 impl ImportError {
-    pub(super) fn is_missing(&self) -> bool {
-        matches!(self, Self::Upstream(error) if error.is_missing())
+    pub(super) fn fault(&self) -> Fault {
+        if let Self::Upstream(error) = self { error.fault() } else { Fault::Local }
     }
 
-    /// Whether the source says that it lacks the content. Unlike for [`Self::is_missing`], a denial is not enough.
-    pub(super) fn is_absent(&self) -> bool {
-        self.is_missing() && !self.is_withheld()
-    }
-
-    pub(super) fn is_withheld(&self) -> bool {
-        matches!(self, Self::Upstream(error) if error.is_withheld())
-    }
-
-    pub(super) fn is_rate_limit(&self) -> bool {
-        matches!(self, Self::Upstream(error) if error.retry_after().is_some())
-    }
-
-    /// Returns the pause that the source or the circuit breaker demands.
+    /// Returns the time after which the request can be repeated, if it was only held back.
     pub(super) fn pause(&self) -> Option<Duration> {
         let Self::Upstream(error) = self else { return None };
-        match **error {
-            UpstreamError::Paused { pause: Pause { left, reason: PauseReason::Failures }, .. } => Some(left),
-            _ => error.retry_after(),
+        match &**error {
+            UpstreamError::Remote { source: RemoteError::Outgoing(OutgoingError::Paused(pause)), .. }
+                if pause.fault == Fault::Down =>
+            {
+                Some(pause.left)
+            }
+            _ => error.fault().retry_after(),
         }
     }
 
@@ -94,7 +83,7 @@ impl ImportError {
         let error = match self {
             Self::Upstream(error) => error,
             Self::SettingsChanged => return Impact::All,
-            Self::NoRepository => return Impact::Unclear,
+            Self::NoRepository => return Impact::Passing,
             _ => return Impact::Lasting,
         };
         match &**error {
@@ -104,11 +93,15 @@ impl ImportError {
                 | ManifestRefusal::SizeMismatch(_)
                 | ManifestRefusal::Recalled(_),
             ) => Impact::Lasting,
-            _ if error.retry_after().is_some() => Impact::All,
-            UpstreamError::Remote { source: RemoteError::InvalidResponse(_), .. }
+            // The request was repeated in vain. Another Shoal answers so for a layer that it has lost.
+            UpstreamError::Remote { source: RemoteError::Busy(after), .. } if *after <= JOB_PATIENCE => {
+                Impact::Passing
+            }
+            UpstreamError::Remote { source: RemoteError::OwnCluster, .. } => Impact::All,
+            _ if error.fault().stops_all() => Impact::All,
+            UpstreamError::Remote { .. }
             | UpstreamError::Refused(_)
             | UpstreamError::Registry(OverQuota(_) | LayerTooLarge(_) | NotCreated) => Impact::Passing,
-            UpstreamError::Remote { .. } => Impact::Unclear,
             _ => Impact::All,
         }
     }

@@ -49,7 +49,11 @@ pub(crate) async fn run(
     let has_login = settings.credential.is_some();
     let permits = Semaphore::new(if settings.rate == 0 { MAX_CONCURRENT_IMAGES } else { MAX_LIMITED_IMAGES });
     let pass = async {
-        let source = &Source::open(upstreams, id, settings).await?;
+        let server = upstream::server::source(upstreams, id.0, &settings).await?;
+        if is_requested {
+            server.remote.pacer().resume();
+        }
+        let source = &Source::connect(upstreams, id, settings, server).await?;
         let status = Status { metadata: upstreams.store().metadata(), registry: id.0, name: id.1 };
         let manifest_permits =
             Semaphore::new(if source.may_limit_pulls().await { 1 } else { MAX_CONCURRENT_IMAGES });
@@ -212,10 +216,10 @@ impl PassRun<'_> {
 
     /// Like [`Source::failure`]. Before a rate limit ends the pass, the images that were begun get their layers.
     async fn failure(&self, item: String, error: ImportError) -> ImportResult<Failure> {
-        if error.is_rate_limit() {
+        if error.fault().retry_after().is_some() {
             drop(self.copying.write().await);
         }
-        self.source.failure(item, error).await
+        self.source.failure(item, error)
     }
 
     async fn copy_listed(
@@ -251,9 +255,7 @@ impl PassRun<'_> {
         if self.source.settings.deletes {
             match follow_deletions(repository, &tags).await {
                 Ok(deleted) => counts.deleted = deleted,
-                Err(error) => {
-                    failures.push(self.source.failure(repository.id.name.to_string(), error).await?)
-                }
+                Err(error) => failures.push(self.source.failure(repository.id.name.to_string(), error)?),
             }
         }
         if failures.iter().all(|failure| failure.is_lasting) {
@@ -274,6 +276,9 @@ impl PassRun<'_> {
             let _copying = self.copying.read().await;
             copy.copy(image).await
         };
+        if copy.counts.lock().stored > 0 {
+            self.progress.has_advanced.store(true, Relaxed);
+        }
         match copied {
             Ok(()) => Ok(None),
             Err(error) => self.failure(repository.item(image), error).await.map(Some),

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use cluster_core::state;
 use futures::StreamExt as _;
-use outgoing::source::SourceImage;
+use outgoing::{Fault, source::SourceImage};
 use proto::admin::imports::{ImportPreview, Remark, RepositoryPreview};
 use proto::digest::Digest;
 use proto::image_manifests::{Entries, entries};
@@ -38,9 +38,7 @@ pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> Impor
             Ok((repository, listing)) => {
                 repositories.push(measure(&repository, listing, manifests, &mut refused).await?)
             }
-            Err(error) => {
-                refused.push(source.failure(source.settings.with_prefix(&name), error).await?.remark)
-            }
+            Err(error) => refused.push(source.failure(source.settings.with_prefix(&name), error)?.remark),
         }
     }
     refused.sort();
@@ -93,7 +91,7 @@ async fn measure(
                 refused.push(over_quota(repository.item(&image), Quota::LayerBytes));
             }
             Ok(Some(mut blobs)) => sizes.append(&mut blobs),
-            Err(error) => refused.push(source.failure(repository.item(&image), error).await?.remark),
+            Err(error) => refused.push(source.failure(repository.item(&image), error)?.remark),
         }
     }
     let bytes = sizes.into_values().fold(0, u64::saturating_add);
@@ -126,7 +124,7 @@ async fn sizes_of(
             return Ok(None);
         }
         let manifest = match with_pauses(|| repository.manifest(digest)).await {
-            Err(error) if error.is_absent() && digest != image.digest => continue,
+            Err(error) if error.fault() == Fault::Missing && digest != image.digest => continue,
             read => read?.0,
         };
         let Entries { manifests: children, blobs } = entries(&manifest);

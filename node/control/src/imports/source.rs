@@ -8,7 +8,10 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
 use futures::{StreamExt as _, TryFutureExt as _};
-use outgoing::source::{PartialList, SourceClient, SourceImage};
+use outgoing::{
+    Fault, JOB_PATIENCE,
+    source::{PartialList, SourceClient, SourceImage},
+};
 use outgoing::{RemoteError, RemoteManifest};
 use parking_lot::Mutex;
 use proto::admin::imports::Remark;
@@ -27,7 +30,7 @@ use store::cache_rule::is_of_cache;
 use store::stored_manifest::stored_manifest;
 use store::tagged_images::{TaggedImage, repository_images};
 use upstream::whole_image::has_whole_image;
-use upstream::{Server, UpstreamError, Upstreams, source_of};
+use upstream::{Server, Upstreams, source_of};
 
 use super::error::{Impact, ImportError, ImportResult};
 use super::kept_manifests::KeptManifests;
@@ -38,8 +41,7 @@ use super::unreadable;
 pub(super) const MAX_CONCURRENT_IMAGES: usize = 16;
 /// Maximum number of manifests of one image, with its platforms and everything attached to them.
 pub(super) const MAX_MANIFESTS: usize = 10_000;
-/// Longest pause that a request waits for, and how often it does. After that the pass fails, and continues later.
-const MAX_PAUSE: Duration = Duration::from_secs(120);
+/// How often a request waits for a pause. After that the pass fails, and continues later.
 const MAX_PAUSES: usize = 100;
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 
@@ -87,14 +89,14 @@ impl Failure {
     }
 }
 
-/// Repeats a step after the pauses that the source or the circuit breaker demand.
+/// Repeats a step after the pauses that the pacer of the source demands.
 pub(super) async fn with_pauses<T, E, F>(step: impl Fn() -> F) -> ImportResult<T>
 where
     F: Future<Output = Result<T, E>>,
     E: Into<ImportError>,
 {
     let delay_after =
-        |error: &ImportError| Some(error.pause().filter(|pause| *pause <= MAX_PAUSE)?.max(MIN_PAUSE));
+        |error: &ImportError| Some(error.pause().filter(|pause| *pause <= JOB_PATIENCE)?.max(MIN_PAUSE));
     retry(MAX_PAUSES, || step().err_into(), delay_after).await
 }
 
@@ -115,16 +117,27 @@ impl<'a> Source<'a> {
         settings: Import,
         server: Server,
     ) -> ImportResult<Self> {
-        let client = with_pauses(|| server.probe(SourceClient::connect(server.remote.clone()))).await?;
+        let connect = || {
+            server
+                .remote
+                .probe(None, SourceClient::connect(server.remote.clone()))
+                .map_err(|source| server.error(source))
+        };
+        let client = with_pauses(connect).await?;
         let (registry_id, name, settings) = (registry_id.clone(), name.clone(), Arc::new(settings));
         Ok(Self { upstreams, registry_id, name, settings, client, server })
     }
 
-    pub(super) async fn request<T, F>(&self, request: impl Fn() -> F) -> ImportResult<T>
+    pub(super) async fn request<T, F>(
+        &self,
+        name: Option<&RepositoryName>,
+        request: impl Fn() -> F,
+    ) -> ImportResult<T>
     where
         F: Future<Output = Result<T, RemoteError>>,
     {
-        with_pauses(|| self.server.request(request())).await
+        with_pauses(|| self.server.remote.ask(name, request()).map_err(|source| self.server.error(source)))
+            .await
     }
 
     /// Whether the source may count each download of a manifest against a limit. Without a catalog, an import has
@@ -149,12 +162,10 @@ impl<'a> Source<'a> {
             selection.repositories.iter().filter(|name| !name.contains('*')).cloned().collect();
         if self.settings.named_repositories().is_none() {
             let PartialList { mut items, mut closed } =
-                self.request(|| self.client.repositories(&selection.repositories)).await?;
+                self.request(None, || self.client.repositories(&selection.repositories)).await?;
             names.append(&mut items);
             if let Some(whole) = closed.pop_if(|list| list.prefix.is_empty() && names.is_empty()) {
-                return Err(
-                    UpstreamError::Remote { host: self.server.remote.host(), source: whole.error }.into()
-                );
+                return Err(self.server.error(whole.error).into());
             }
             remarks.extend(closed.iter().filter_map(|list| unreadable::repositories(&self.settings, list)));
         }
@@ -212,23 +223,14 @@ impl<'a> Source<'a> {
         let listing = repository
             .list()
             .await
-            .map_err(|error| if error.is_missing() { ImportError::NoRepository } else { error })?;
+            .map_err(|error| if error.fault().is_missing() { ImportError::NoRepository } else { error })?;
         Ok((repository, listing))
     }
 
     /// Describes the failure of one item. Fails itself if the failure concerns all items.
-    pub(super) async fn failure(&self, item: String, error: ImportError) -> ImportResult<Failure> {
-        match error.impact() {
-            Impact::All => return Err(error),
-            Impact::Unclear => {
-                let connected = SourceClient::connect(self.server.remote.clone()).await;
-                if let Err(source) = connected
-                    && !matches!(source, RemoteError::RateLimited(_))
-                {
-                    return Err(UpstreamError::Remote { host: self.server.remote.host(), source }.into());
-                }
-            }
-            Impact::Lasting | Impact::Passing => {}
+    pub(super) fn failure(&self, item: String, error: ImportError) -> ImportResult<Failure> {
+        if error.impact() == Impact::All {
+            return Err(error);
         }
         let remark = Remark::new(item, self.reason(&error));
         Ok(Failure { remark, is_lasting: error.impact() == Impact::Lasting })
@@ -268,12 +270,13 @@ impl<'a> Source<'a> {
 impl SourceRepository<'_> {
     async fn list(&self) -> ImportResult<Listing> {
         let (Source { client, settings, .. }, name) = (self.source, &self.upstream.repository);
-        let PartialList { items: described, closed } = self.source.request(|| client.images(name)).await?;
+        let PartialList { items: described, closed } =
+            self.source.request(Some(name), || client.images(name)).await?;
         for list in closed.iter().filter(|_| !settings.requires_tags()) {
             self.add_closed(unreadable::untagged_images(&self.id.name, &list.error));
         }
         let (mut tags, mut failures) = (BTreeSet::<Tag>::new(), Vec::new());
-        for listed in self.source.request(|| client.tags(name)).await? {
+        for listed in self.source.request(Some(name), || client.tags(name)).await? {
             match listed.parse() {
                 Ok(tag) => drop(tags.insert(tag)),
                 Err(_) => failures
@@ -317,7 +320,7 @@ impl SourceRepository<'_> {
             }
         }
         for (tag, error) in errors {
-            failures.push(self.source.failure(format!("{}:{tag}", self.id.name), error).await?);
+            failures.push(self.source.failure(format!("{}:{tag}", self.id.name), error)?);
         }
         if settings.is_move() {
             for digest in tokio::task::block_in_place(|| self.incomplete_pinned_images())? {
@@ -352,11 +355,13 @@ impl SourceRepository<'_> {
                     unread.extend(entries(&manifest).manifests.iter().map(|entry| entry.digest))
                 }
                 // An image that cannot be copied has no parts that could.
-                Err(error) if error.is_absent() || error.impact() == Impact::Lasting => continue,
+                Err(error) if error.fault() == Fault::Missing || error.impact() == Impact::Lasting => {
+                    continue;
+                }
                 Err(error) => return Err(error),
             }
-            match self.source.request(|| remote.all_referrers(name, &digest)).await {
-                Err(error) if error.is_withheld() => {}
+            match self.source.request(Some(name), || remote.all_referrers(name, &digest)).await {
+                Err(error) if error.fault().is_withheld() => {}
                 referrers => unread.append(&mut referrers?),
             }
         }
@@ -397,16 +402,16 @@ impl SourceRepository<'_> {
     /// Returns the digest of a manifest, if possible without downloading it.
     pub(super) async fn resolve(&self, reference: Reference) -> ImportResult<Digest> {
         let (remote, name) = (&self.source.server.remote, &self.upstream.repository);
-        match self.source.request(|| remote.resolve(name, &reference)).await? {
+        match self.source.request(Some(name), || remote.resolve(name, &reference)).await? {
             Some(digest) => Ok(digest),
-            None => Ok(self.source.request(|| remote.manifest(name, &reference)).await?.digest),
+            None => Ok(self.source.request(Some(name), || remote.manifest(name, &reference)).await?.digest),
         }
     }
 
     /// Whether the source has a tag or a manifest. Fails if it denies the request.
     pub(super) async fn has(&self, reference: Reference) -> ImportResult<bool> {
         match self.resolve(reference).await {
-            Err(error) if error.is_absent() => Ok(false),
+            Err(error) if error.fault() == Fault::Missing => Ok(false),
             resolved => resolved.map(|_| true),
         }
     }
@@ -424,17 +429,19 @@ impl SourceRepository<'_> {
         if let Some(known) = self.known_manifest(digest)? {
             return Ok(known);
         }
-        let (server, reference) = (self.source.server.for_manifests(), Reference::Digest(digest));
-        let RemoteManifest { media_type, content, .. } =
-            server.probe(server.remote.manifest(&self.upstream.repository, &reference)).await?;
+        let (server, name, reference) =
+            (&self.source.server, &self.upstream.repository, Reference::Digest(digest));
+        let remote = server.remote.for_manifests();
+        let sent = remote.probe(Some(name), remote.manifest(name, &reference)).await;
+        let RemoteManifest { media_type, content, .. } = sent.map_err(|source| server.error(source))?;
         Ok((Manifest::parse(media_type.as_deref(), &content)?, content.into()))
     }
 
     /// Returns the signatures and other artifacts that are attached to a manifest. Each tag is returned only once.
     pub(super) async fn attachments(&self, subject: Digest) -> ImportResult<Vec<SourceImage>> {
         let (remote, name) = (&self.source.server.remote, &self.upstream.repository);
-        let referrers = match self.source.request(|| remote.all_referrers(name, &subject)).await {
-            Err(error) if error.is_withheld() => {
+        let referrers = match self.source.request(Some(name), || remote.all_referrers(name, &subject)).await {
+            Err(error) if error.fault().is_withheld() => {
                 self.add_closed(unreadable::referrers(&self.id.name, &self.source.reason(&error)));
                 Vec::new()
             }

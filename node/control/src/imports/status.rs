@@ -175,6 +175,21 @@ fn to_text(record: &impl Serialize) -> Result<String> {
     serde_json::to_string(record).map_err(|_| RegistryError::Unexpected)
 }
 
+/// Returns an item that the import could not copy, and the reason.
+fn first_failure(
+    reader: &StateReader,
+    registry: &RegistryId,
+    name: &DocumentId,
+) -> Result<Option<(String, String)>> {
+    let prefix = record_id(name, "refused/");
+    let first = state::document::documents(reader, registry, KIND, Some(&prefix), 1)?.items.pop();
+    let first = first.filter(|(id, _)| id.as_str().starts_with(prefix.as_str()));
+    let failures = first.and_then(|(_, record)| serde_json::from_str::<Failures>(&record.text).ok());
+    Ok(failures
+        .and_then(|failures| failures.list.refused.into_iter().next())
+        .map(|first| (first.item, first.reason)))
+}
+
 /// Returns the imports whose last pass could not copy everything.
 pub(crate) fn incomplete(reader: &StateReader) -> Result<Vec<IncompleteImport>> {
     let mut found = Vec::new();
@@ -182,7 +197,8 @@ pub(crate) fn incomplete(reader: &StateReader) -> Result<Vec<IncompleteImport>> 
         let Job::Import(registry, name) = &job else { continue };
         let refused = progress(reader, registry, name)?.last_pass.map_or(0, |pass| pass.counts.refused);
         if refused > 0 {
-            found.push(IncompleteImport { name: name.to_string(), registry: registry.to_string(), refused });
+            let (example, name) = (first_failure(reader, registry, name)?, name.to_string());
+            found.push(IncompleteImport { name, registry: registry.to_string(), refused, example });
         }
     }
     Ok(found)

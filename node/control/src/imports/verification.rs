@@ -33,7 +33,7 @@ pub(super) async fn verify(source: &Source<'_>, after: Option<String>) -> Import
                 Comparison { repository: &repository, result: &result }.run(listing).await?
             }
             Err(error) => {
-                let failure = source.failure(source.settings.with_prefix(&name), error).await?;
+                let failure = source.failure(source.settings.with_prefix(&name), error)?;
                 result.lock().differences.push(failure.remark);
             }
         }
@@ -87,7 +87,7 @@ impl Comparison<'_> {
     /// An image that cannot be compared counts as different.
     async fn report(&self, item: String, compared: ImportResult<()>) -> ImportResult<()> {
         if let Err(error) = compared {
-            let failure = self.repository.source.failure(item, error).await?;
+            let failure = self.repository.source.failure(item, error)?;
             self.result.lock().differences.push(failure.remark);
         }
         Ok(())

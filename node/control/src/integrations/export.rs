@@ -23,14 +23,13 @@ use store::tagged_images::{TaggedImage, images};
 use store::{RegistryError, Store};
 use upstream::Upstreams;
 
-use super::exporter::Exporter;
-use crate::dead_letter;
-use crate::dead_letter::is_retry_due;
+use super::exporter::{ExportError, Exporter};
+use crate::dead_letter::{DeadLetters, Retry};
 use crate::events::payload::{EventDetail, from_event_info, to_event_info};
 use crate::job_run::error::JobError;
+use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::push_order::{PushOrder, PushTicket};
-use crate::replication::PendingEvents;
 
 const MAX_CONCURRENT_IMAGES: usize = 4;
 /// Age up to which a refused deletion is tried again, and at least once. Registries refuse to delete a platform before
@@ -43,17 +42,15 @@ struct Task {
     step: Step,
     /// Names the step in a dead letter.
     event: EventInfo,
-    /// Dead letter of an earlier attempt.
-    letter: Option<DocumentId>,
 }
 
 impl Task {
-    fn of_letter((id, letter): (DocumentId, DeadLetter)) -> Option<Self> {
+    fn of_letter(letter: DeadLetter) -> Option<Self> {
         let mut step = steps(from_event_info(&letter.event).iter()).pop()?;
         if let Step::Copy { tags, .. } = &mut step {
             *tags = TagSelection::All;
         }
-        Some(Self { step, event: letter.event, letter: Some(id) })
+        Some(Self { step, event: letter.event })
     }
 }
 
@@ -64,17 +61,22 @@ pub(crate) async fn run(
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let job = Job::Export(registry_id.clone(), name.clone());
+    let job = &Job::Export(registry_id.clone(), name.clone());
     let Some(exporter) = Exporter::find(upstreams, registry_id, name).await? else {
         return Ok(JobResult::complete("there is no such export"));
     };
-    let mut run = ExportRun { store: upstreams.store(), job, exporter };
+    let mut run = ExportRun {
+        store: upstreams.store(),
+        letters: DeadLetters { store: upstreams.store(), job },
+        exporter,
+    };
     if is_requested {
+        run.exporter.pacer().resume();
         return run.export_all(registry_id, progress).await;
     }
     run.retry_failed().await?;
-    let mut events = PendingEvents::new(upstreams.store().metadata(), run.job.clone())?;
-    while let Some(batch) = events.next(progress).await? {
+    let mut events = PendingEvents::new(upstreams.store().metadata(), job, progress)?;
+    while let Some(batch) = events.next().await? {
         let Some(exporter) = Exporter::find(upstreams, registry_id, name).await? else { break };
         run.exporter = exporter;
         // Images that came from the target are not sent back.
@@ -82,11 +84,7 @@ pub(crate) async fn run(
         let batch: Vec<_> = batch.into_iter().filter(|(_, event)| event.actor != from_target).collect();
         let task = |step: Step| {
             let (number, event) = batch.iter().find(|(_, event)| belongs_to(&step, event))?;
-            Some(Task {
-                step,
-                event: to_event_info(*number, event.clone(), EventDetail::Actor),
-                letter: None,
-            })
+            Some(Task { step, event: to_event_info(*number, event.clone(), EventDetail::Actor) })
         };
         let tasks = steps(batch.iter().map(|(_, event)| event)).into_iter().filter_map(task).collect();
         run.execute_in_order(tasks, |_| ()).await?;
@@ -106,7 +104,7 @@ fn belongs_to(step: &Step, event: &EventRecord) -> bool {
 
 struct ExportRun<'a> {
     store: &'a Store,
-    job: Job,
+    letters: DeadLetters<'a>,
     exporter: Exporter<'a>,
 }
 
@@ -119,7 +117,7 @@ impl ExportRun<'_> {
         progress: &JobProgress,
     ) -> Result<JobResult, JobError> {
         let images = selected_images(self.store, registry_id, &self.exporter.export.selection).await?;
-        let mut failed: Vec<Task> = self.letters()?.into_iter().filter_map(Task::of_letter).collect();
+        let mut failed: Vec<Task> = self.letters.all()?.into_iter().filter_map(Task::of_letter).collect();
         // Dead letters are stored by the number of their event. These images have no event, so their numbers begin at
         // the time in milliseconds, far above all event numbers.
         let first_id =
@@ -133,7 +131,7 @@ impl ExportRun<'_> {
             }
             let event =
                 EventRecord::new(self.store.clock().now_ms(), repository, Change::ImagePushed(digest));
-            tasks.push(Task { step, event: to_event_info(id, event, EventDetail::Actor), letter: None });
+            tasks.push(Task { step, event: to_event_info(id, event, EventDetail::Actor) });
         }
         tasks.append(&mut failed);
         progress.total.store(tasks.len() as u64, Relaxed);
@@ -151,17 +149,10 @@ impl ExportRun<'_> {
         )))
     }
 
-    /// Tries those dead letters again whose failure may have passed, if it is time.
+    /// Tries those dead letters again that are due.
     async fn retry_failed(&self) -> Result<(), JobError> {
-        let mut letters = self.letters()?;
-        let now_ms = self.store.clock().now_ms();
-        if !is_retry_due(letters.iter().map(|(_, letter)| letter), now_ms) {
-            return Ok(());
-        }
-        letters.retain(|(_, letter)| letter.retry_ms.is_some());
-        letters.sort_by_key(|(_, letter)| letter.event.time_ms);
         let mut failures: BTreeMap<RepositoryId, u32> = BTreeMap::new();
-        for task in letters.into_iter().filter_map(Task::of_letter) {
+        for task in self.letters.due(false)?.into_iter().filter_map(Task::of_letter) {
             let failures = failures.entry(task.step.repository().clone()).or_default();
             if *failures < MAX_RETRY_FAILURES && self.execute(task, &PushTicket::default()).await?.is_some() {
                 *failures += 1;
@@ -199,35 +190,27 @@ impl ExportRun<'_> {
 
     /// Executes a task in its turn. If it fails, stores it as a dead letter and returns the reason.
     async fn execute(&self, task: Task, ticket: &PushTicket) -> Result<Option<String>, JobError> {
-        let (Task { step, event, letter }, metadata, job) = (task, self.store.metadata(), &self.job);
+        let Task { step, event } = task;
         let Err(error) = self.exporter.execute(&step, ticket.wait()).await else {
-            if let Some(id) = letter {
-                dead_letter::remove(metadata, job, &id).await?;
-            }
+            self.letters.settle(event, None).await?;
             return Ok(None);
         };
-        // Without room for the letter the export waits. It would otherwise forget an image, and later seem complete.
-        let needs_room = !error.is_final() && letter.is_none();
-        if error.concerns_all_images()
-            || (needs_room && self.letters()?.len() + MAX_CONCURRENT_IMAGES > dead_letter::MAX_LETTERS)
-        {
-            return Err(error.into());
-        }
-        let (reason, at_ms) = (error_chain(&error), self.store.clock().now_ms());
-        tracing::warn!(%job, ?step, reason, "image not exported completely");
-        let age_ms = at_ms.saturating_sub(event.time_ms);
+        let (is_new, age_ms) =
+            (self.letters.find(&event)?.is_none(), self.store.clock().now_ms().saturating_sub(event.time_ms));
+        // Without room for the letter the export waits. It would otherwise forget an image, and later seem complete. A
+        // recall must never hold up other images.
+        let needs_room = |retry| retry == Retry::Soon && is_new && !matches!(error, ExportError::Recalled(_));
+        let retry = match error.retry() {
+            Some(retry) if !needs_room(retry) || self.letters.has_room_for(MAX_CONCURRENT_IMAGES)? => retry,
+            _ => return Err(error.into()),
+        };
         let may_wait_for_index =
-            matches!(step, Step::Delete { .. }) && (letter.is_none() || age_ms < DELETION_RETRY_MS);
-
-        let retry_ms = (!error.is_final() || error.is_recall() || may_wait_for_index)
-            .then_some(dead_letter::retry_ms(&event, at_ms));
-        let letter = DeadLetter { event, reason, at_ms, retry_ms };
-        dead_letter::store(metadata, job, &letter).await?;
-        Ok(Some(letter.reason))
-    }
-
-    fn letters(&self) -> Result<Vec<(DocumentId, DeadLetter)>, JobError> {
-        Ok(dead_letter::list(&self.store.metadata().read_local()?, &self.job)?)
+            matches!(step, Step::Delete { .. }) && (is_new || age_ms < DELETION_RETRY_MS);
+        let reason = error_chain(&error);
+        self.letters
+            .settle(event, Some((if may_wait_for_index { Retry::Soon } else { retry }, reason.clone())))
+            .await?;
+        Ok(Some(reason))
     }
 }
 

@@ -17,7 +17,7 @@ use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use node_core::images::{self, ImageError};
-use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
+use outgoing::{BandwidthLimit, Fault, Pacer, RegistryClient, RemoteError, ServerError as _};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::image_manifests::{ImageManifest, is_own_tag};
@@ -66,7 +66,7 @@ impl<'a> Exporter<'a> {
         let export: Export = serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
         let credential = export.credential.as_ref().map(|name| name.parse());
         let credential = credential.transpose().map_err(|_| OutboundError::Settings)?;
-        let (remote, _) = upstreams
+        let remote = upstreams
             .store()
             .outbound()
             .remote(upstreams.store(), registry_id, &export.url, credential.as_ref())
@@ -84,20 +84,19 @@ impl<'a> Exporter<'a> {
     /// Executes one replication step, unless the export excludes it. Sends blobs at once, but changes manifests and tags
     /// only after `turn`. Cancel safe and idempotent.
     pub(crate) async fn execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
-        match self.try_to_execute(step, turn).await {
-            // The registry and the credential work, so the error concerns this repository or image only.
-            Err(ExportError::RegistryUnavailable { host, source })
-                if !matches!(source, RemoteError::RateLimited(_)) && self.remote.ping().await.is_ok() =>
-            {
-                Err(match source {
-                    RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::Inaccessible(_) => {
-                        ExportError::ImageRefused { host, source }
-                    }
-                    source => ExportError::ImageFailed { host, source },
-                })
+        let attempt = async {
+            match self.try_to_execute(step, turn).await {
+                Err(ExportError::Remote { source, .. }) => {
+                    Err(self.export_error(self.remote.explain(source).await))
+                }
+                done => done,
             }
-            done => done,
-        }
+        };
+        self.pacer().ask(step.repository().name.as_str(), attempt).await
+    }
+
+    pub(crate) fn pacer(&self) -> &Pacer {
+        self.remote.pacer()
     }
 
     async fn try_to_execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
@@ -182,7 +181,7 @@ impl<'a> Exporter<'a> {
         let mut conflicting = None;
         for manifest in &manifests {
             let mut sent = self.send_manifest(repository, manifest, there).await;
-            if let Err(ExportError::RegistryUnavailable { source: RemoteError::Unavailable(_), .. }) = sent {
+            if let Err(ExportError::Remote { source: RemoteError::Unavailable(_), .. }) = sent {
                 tokio::time::sleep(RETRY_DELAY).await;
                 sent = self.send_manifest(repository, manifest, there).await;
             }
@@ -216,12 +215,12 @@ impl<'a> Exporter<'a> {
         let (mut new_names, mut replaced, mut is_complete) = (Vec::new(), Vec::new(), true);
         for name in names {
             // If the registry does not say what it has, the name is sent, but never deleted.
-            let found = self
-                .remote
-                .find_manifest(there, &name)
-                .await
-                .ok()
-                .map(|found| found.map(|found| found.digest));
+            let found = match self.remote.find_manifest(there, &name).await {
+                Err(error) if matches!(error.fault(), Fault::SlowDown(_)) => {
+                    return Err(self.export_error(error));
+                }
+                found => found.ok().map(|found| found.map(|found| found.digest)),
+            };
             is_complete &= found == Some(Some(digest));
             let is_new = match (found, &name) {
                 (Some(None), _) => true,

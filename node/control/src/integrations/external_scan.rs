@@ -1,6 +1,8 @@
 //! Submits the images that are pushed to a registry to an external scanner. If a person starts the run, it scans all
 //! images again.
 
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster_core::key::RepositoryId;
@@ -9,7 +11,7 @@ use cluster_core::state;
 use futures::StreamExt as _;
 use gates::gate::gate_input::is_document;
 use gates::scan::images_of;
-use proto::admin::integration::DeadLetter;
+use proto::admin::event::EventInfo;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::role::Role;
@@ -20,11 +22,12 @@ use store::tagged_images::TaggedImage;
 use super::export::selected_images;
 use super::scanner;
 use super::scanner::{Adapter, AdapterError};
-use crate::dead_letter;
+use crate::dead_letter::{DeadLetters, image_of};
 use crate::events::payload::{EventDetail, to_event_info};
 use crate::job_run::error::JobError;
+use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
-use crate::replication::{JobContext, PendingEvents};
+use crate::replication::JobContext;
 
 /// Images scanned in parallel by one scanner.
 const MAX_CONCURRENT_IMAGES: usize = 4;
@@ -36,70 +39,82 @@ pub(crate) async fn run(
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
+    let (store, job) = (context.images.store(), &Job::Scanner(registry_id.clone(), name.clone()));
+    let Some(adapter) = Adapter::find(store, registry_id, name).await? else {
+        return Ok(JobResult::complete("there is no such scanner"));
+    };
+    let mut run = ExternalScan { context, adapter, name, letters: DeadLetters { store, job } };
+    let due = run.letters.due(is_requested)?;
+    let mut items =
+        Vec::from_iter(due.iter().filter_map(|letter| Some((letter.event.clone(), image_of(letter)?))));
     if is_requested {
-        return scan_all(context, (registry_id, name), progress).await;
-    }
-    let (store, job) = (context.images.store(), Job::Scanner(registry_id.clone(), name.clone()));
-    let mut events = PendingEvents::new(store.metadata(), job.clone())?;
-    while let Some(batch) = events.next(progress).await? {
-        let Some(adapter) = Adapter::find(store, registry_id, name).await? else { break };
-        let external_scan = &ExternalScan { context, adapter, name };
-        let scans = batch.into_iter().filter_map(|(number, event)| {
-            let Change::ImagePushed(digest) = event.change else { return None };
-            Some(async move {
-                let result = external_scan.scan_selected(&event.repository, &digest).await;
-                external_scan.store_final_failure(&event, number, result).await
-            })
-        });
-        let mut scans =
-            futures::stream::iter(scans.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_IMAGES);
-        while let Some(result) = scans.next().await {
-            result?;
+        run.adapter.pacer().resume();
+        let retried: BTreeSet<_> = items.iter().map(|(_, image)| image.clone()).collect();
+        for TaggedImage { repository, digest, .. } in
+            selected_images(store, registry_id, &run.adapter.scanner.selection).await?
+        {
+            let (event, image) = (run.letters.image_event(&repository, digest), (repository, digest));
+            items.extend((!retried.contains(&image)).then_some((event, image)));
         }
+        progress.total.store(items.len() as u64, Relaxed);
+        let failures = run.scan_all(items, &progress.done).await?;
+        let last =
+            failures.last().map(|reason| format!(", the last one because {reason}")).unwrap_or_default();
+        let (done, failed) = (progress.done.load(Relaxed), failures.len());
+        return Ok(JobResult::complete(format!("{done} images processed, {failed} not scanned{last}")));
+    }
+    run.scan_all(items, &AtomicU64::default()).await?;
+    let mut events = PendingEvents::new(store.metadata(), job, progress)?;
+    while let Some(batch) = events.next().await? {
+        let Some(adapter) = Adapter::find(store, registry_id, name).await? else { break };
+        run.adapter = adapter;
+        let item = |(number, event): (u64, EventRecord)| {
+            let Change::ImagePushed(digest) = event.change else { return None };
+            let image = (event.repository.clone(), digest);
+            Some((to_event_info(number, event, EventDetail::Actor), image))
+        };
+        run.scan_all(batch.into_iter().filter_map(item).collect(), &AtomicU64::default()).await?;
     }
     Ok(events.finished())
 }
 
-/// Scans all selected images, including those that were refused before.
-async fn scan_all(
-    context: &JobContext,
-    (registry_id, name): (&RegistryId, &DocumentId),
-    progress: &JobProgress,
-) -> Result<JobResult, JobError> {
-    let store = context.images.store();
-    let Some(adapter) = Adapter::find(store, registry_id, name).await? else {
-        return Ok(JobResult::complete("there is no such scanner"));
-    };
-    let images = selected_images(store, registry_id, &adapter.scanner.selection).await?;
-    progress.total.store(images.len() as u64, Relaxed);
-    let external_scan = &ExternalScan { context, adapter, name };
-    let scans = images.into_iter().map(|TaggedImage { repository, digest, .. }| async move {
-        let result = external_scan.scan_selected(&repository, &digest).await;
-        result.map_err(|error| (format!("{repository}@{digest}"), error))
-    });
-    let mut scans = futures::stream::iter(scans.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_IMAGES);
-    let (mut failed, mut last_failure) = (0, String::new());
-    while let Some(result) = scans.next().await {
-        // The person who started the run sees the failures, and can start it again.
-        if let Err((image, error)) = result {
-            let reason = error_chain(&error);
-            tracing::warn!(image, scanner = %name, reason, "image not scanned");
-            failed += 1;
-            last_failure = format!(", the last one because {reason}");
-        }
-        progress.done.fetch_add(1, Relaxed);
-    }
-    let done = progress.done.load(Relaxed);
-    Ok(JobResult::complete(format!("{done} images processed, {failed} not scanned{last_failure}")))
-}
+/// An image, after the event that names it in a dead letter.
+type Item = (EventInfo, (RepositoryId, Digest));
 
 struct ExternalScan<'a> {
     context: &'a JobContext,
     adapter: Adapter,
     name: &'a DocumentId,
+    letters: DeadLetters<'a>,
 }
 
 impl ExternalScan<'_> {
+    /// Returns why images were set aside.
+    async fn scan_all(&self, items: Vec<Item>, done: &AtomicU64) -> Result<Vec<String>, JobError> {
+        let scans = Vec::from_iter(items.into_iter().map(|item| self.scan_item(item)));
+        let (mut scans, mut failures) =
+            (futures::stream::iter(scans).buffer_unordered(MAX_CONCURRENT_IMAGES), Vec::new());
+        while let Some(failure) = scans.next().await {
+            failures.extend(failure?);
+            done.fetch_add(1, Relaxed);
+        }
+        Ok(failures)
+    }
+
+    /// Scans an image. If only this one fails, sets it aside and returns the reason.
+    async fn scan_item(&self, (event, (repository, digest)): Item) -> Result<Option<String>, JobError> {
+        let setback = match self.scan_selected(&repository, &digest).await {
+            Ok(()) => None,
+            Err(JobError::Integration(error)) => match error.downcast_ref().and_then(AdapterError::retry) {
+                Some(retry) => Some((retry, error_chain(&*error))),
+                None => return Err(JobError::Integration(error)),
+            },
+            Err(error) => return Err(error),
+        };
+        self.letters.settle(event, setback.clone()).await?;
+        Ok(setback.map(|(_, reason)| reason))
+    }
+
     /// Scans an image, or the images of an index, if the scanner's settings select it.
     async fn scan_selected(&self, repository: &RepositoryId, digest: &Digest) -> Result<(), JobError> {
         // One image that the scanner refuses must not keep the others from being scanned.
@@ -159,29 +174,5 @@ impl ExternalScan<'_> {
         scanner::attach_report(store, repository, digest, self.name, report).await?;
         tracing::info!(%repository, %digest, scanner = %self.name, "image scanned by another scanner");
         Ok(())
-    }
-
-    /// Stores a final failure as a dead letter, because it would hold up all other events.
-    async fn store_final_failure(
-        &self,
-        event: &EventRecord,
-        number: u64,
-        result: Result<(), JobError>,
-    ) -> Result<(), JobError> {
-        let Err(JobError::Integration(error)) = &result else { return result };
-        let Some(error) = error.downcast_ref().filter(|error| AdapterError::concerns_only_image(error))
-        else {
-            return result;
-        };
-        let job = Job::Scanner(event.repository.registry.clone(), self.name.clone());
-        let reason = error_chain(error);
-        tracing::warn!(%job, event = number, reason, "image not scanned");
-        let dead_letter = DeadLetter {
-            event: to_event_info(number, event.clone(), EventDetail::Actor),
-            reason,
-            at_ms: self.context.images.store().clock().now_ms(),
-            retry_ms: None,
-        };
-        Ok(dead_letter::store(self.context.images.store().metadata(), &job, &dead_letter).await?)
     }
 }

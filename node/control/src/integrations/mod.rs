@@ -134,8 +134,12 @@ pub async fn remove<T: IntegrationSettings>(
         return Err(NOT_FOUND);
     }
     // Deletes the dead letters too. Otherwise a new integration with this name would show them.
-    for (id, _) in read_dead_letters(control, &job)? {
-        let _ = dead_letter::remove(&control.metadata, &job, &id).await;
+    let letters = dead_letter::DeadLetters { store: &control.store, job: &job };
+    for letter in read_dead_letters(control, &job)? {
+        let _ = letters.settle(letter.event, None).await;
+    }
+    if let Job::Webhook(registry, name) = &job {
+        let _ = control.metadata.propose(webhook::position::deletion(registry, name)?).await;
     }
     if let Job::Export(registry, name) = &job {
         records::remove_all(&control.metadata, registry, RegistryDocument::Exported, name).await?;
@@ -182,8 +186,7 @@ pub async fn dead_letters<T: IntegrationSettings>(
     let (registry, id) = authorize::<T>(control, actor, integration).await?;
     control.metadata.wait_until_current().await?;
     let stored = control.documents(actor, &registry).find::<T::Stored>(&id).await.ok().flatten();
-    let letters = read_dead_letters(control, &T::JOB(registry, id))?;
-    let mut letters: Vec<DeadLetter> = letters.into_iter().map(|(_, letter)| letter).collect();
+    let mut letters = read_dead_letters(control, &T::JOB(registry, id))?;
     // Letters from before the webhook belonged to the team may be about others.
     if let Some(team) = stored.as_ref().and_then(|stored| T::team(&stored.value)) {
         letters.retain(|letter| team.includes(&letter.event.repository));
@@ -192,7 +195,7 @@ pub async fn dead_letters<T: IntegrationSettings>(
     Ok(DeadLetters { letters })
 }
 
-fn read_dead_letters(control: &Control, job: &Job) -> Result<Vec<(DocumentId, DeadLetter)>> {
+fn read_dead_letters(control: &Control, job: &Job) -> Result<Vec<DeadLetter>> {
     dead_letter::list(&control.metadata.read_local()?, job).map_err(|error| {
         tracing::warn!(%job, reason = %error_chain(&error), "cannot read dead letters");
         Error::Unavailable("the refused events cannot be read now")

@@ -11,7 +11,10 @@ use cluster::StateReader;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
 use member::secrets::SecretStore;
-use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
+use outgoing::{
+    Client, Fault, Pacer, ServerError,
+    header::{self, HeaderMap, HeaderName, HeaderValue},
+};
 use outgoing::{Login, Method, OutgoingError, StatusCode, Url};
 use proto::admin::event::EventInfo;
 use proto::grant::GrantPattern;
@@ -34,20 +37,23 @@ const MAX_RESPONSE_SIZE: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WebhookError {
-    /// The receiver will never accept this event.
-    #[error("the webhook's receiver refused the event with status {0}")]
-    EventRefused(StatusCode),
-    /// The receiver failed on this event, but may accept others. The event is retried for a limited time.
-    #[error("the webhook's receiver failed with status {0}")]
-    ReceiverFailed(StatusCode),
-    /// The receiver accepts no events at the moment.
-    #[error("the webhook's receiver is unavailable: status {0}")]
-    ReceiverUnavailable(StatusCode),
+    #[error("the webhook's receiver {} with status {status}", if *.fault == Fault::BadRequest { "refused the event" } else { "failed" })]
+    Status { status: StatusCode, fault: Fault },
     #[error("the webhook's receiver cannot be reached")]
     Unreachable(#[from] OutgoingError),
     /// The settings or the secret of the webhook cannot be used.
     #[error(transparent)]
     Outbound(#[from] OutboundError),
+}
+
+impl ServerError for WebhookError {
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Status { fault, .. } => *fault,
+            Self::Unreachable(error) => error.fault(),
+            Self::Outbound(_) => Fault::Local,
+        }
+    }
 }
 
 impl From<WebhookError> for JobError {
@@ -62,6 +68,7 @@ pub(crate) struct WebhookReceiver {
     secret: hmac::Key,
     team: Option<GrantPattern>,
     url: Url,
+    client: Client,
     authorization: Option<String>,
     /// First bytes of the cluster's id, in hexadecimal. They distinguish the event ids of different clusters.
     cluster: String,
@@ -151,13 +158,23 @@ impl WebhookReceiver {
             ),
             None => None,
         };
-        let url = webhook.url.parse().map_err(|_| OutboundError::Settings)?;
+        let url: Url = webhook.url.parse().map_err(|_| OutboundError::Settings)?;
         let login =
             credential::login(&store.outbound().secrets, registry_id, &secret_id(name)?, secret).await?;
         let secret = login.password.strip_prefix("whsec_").and_then(|text| STANDARD.decode(text).ok());
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &secret.ok_or(OutboundError::Settings)?);
         let cluster = cluster.unwrap_or_default()[..4].iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Some(Self { webhook, secret, team, url, authorization, cluster }))
+        // For many receivers, the URL is the login.
+        let client = store
+            .outbound()
+            .client()?
+            .for_server(&url, [url.as_str()].into_iter().chain(authorization.as_deref()));
+        let client = client.with_post_timeout(RESPONSE_TIMEOUT);
+        Ok(Some(Self { webhook, secret, team, url, client, authorization, cluster }))
+    }
+
+    pub(crate) fn pacer(&self) -> &Pacer {
+        self.client.pacer()
     }
 
     /// Whether the webhook selects this event.
@@ -173,12 +190,7 @@ impl WebhookReceiver {
     }
 
     /// Sends a test event.
-    pub(crate) async fn test(
-        &self,
-        store: &Store,
-        registry_id: &RegistryId,
-        now_ms: u64,
-    ) -> Result<(), WebhookError> {
+    pub(crate) async fn test(&self, registry_id: &RegistryId, now_ms: u64) -> Result<(), WebhookError> {
         let event = EventInfo {
             time_ms: now_ms,
             kind: "webhook.tested".to_owned(),
@@ -188,16 +200,12 @@ impl WebhookReceiver {
         };
         // Receivers drop an id that they have seen. The 1 sets it apart from the ids of events.
         let number = getrandom::u64().unwrap_or(now_ms) >> 16;
-        self.post(store, format!("{}-0001-8000-8000-{number:012x}", self.cluster), &event, now_ms).await
+        self.post(&self.client, format!("{}-0001-8000-8000-{number:012x}", self.cluster), &event, now_ms)
+            .await
     }
 
     /// Sends an event. If the future is dropped, the event may have been sent or not.
-    pub(crate) async fn send(
-        &self,
-        store: &Store,
-        event: &EventInfo,
-        now_ms: u64,
-    ) -> Result<(), WebhookError> {
+    pub(crate) async fn send(&self, event: &EventInfo, now_ms: u64) -> Result<(), WebhookError> {
         // Leads see neither the addresses of clients, nor refused events from before the webhook was theirs.
         if self.team.as_ref().is_some_and(|team| !team.includes(&event.repository)) {
             return Ok(());
@@ -205,12 +213,14 @@ impl WebhookReceiver {
         let event =
             &EventInfo { source: event.source.clone().filter(|_| self.team.is_none()), ..event.clone() };
         // The id is a UUID of version 8 (RFC 9562 §5.8), which readers of Amazon's events expect.
-        self.post(store, format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id), event, now_ms).await
+        let (client, id) =
+            (self.client.clone().patient(), format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id));
+        self.pacer().ask(&event.repository, self.post(&client, id, event, now_ms)).await
     }
 
     async fn post(
         &self,
-        store: &Store,
+        client: &Client,
         id: String,
         event: &EventInfo,
         now_ms: u64,
@@ -231,19 +241,11 @@ impl WebhookReceiver {
         let authorization = self.authorization.clone().map(|value| (header::AUTHORIZATION, value));
         let value = |(name, text): (HeaderName, String)| Some((name, HeaderValue::from_str(&text).ok()?));
         let headers: HeaderMap = headers.into_iter().chain(authorization).filter_map(value).collect();
-        let sent = store.outbound().client()?.upload(Method::POST, &self.url, headers, body);
-        let response =
-            tokio::time::timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| OutgoingError::TooSlow)??;
-        let status = response.status();
+        let response = client.upload(Method::POST, &self.url, headers, body).await?;
+        let (status, fault) = (response.status(), response.fault().map(Fault::at_shared_url));
         // Reading the body allows the connection to be reused.
         let _ = response.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await;
-        match status.as_u16() {
-            200..300 => Ok(()),
-            // These status codes mean that the receiver refuses the content, so a retry would fail too.
-            400 | 413 | 415 | 422 => Err(WebhookError::EventRefused(status)),
-            429 | 502..=504 => Err(WebhookError::ReceiverUnavailable(status)),
-            _ => Err(WebhookError::ReceiverFailed(status)),
-        }
+        fault.map_or(Ok(()), |fault| Err(WebhookError::Status { status, fault }))
     }
 }
 

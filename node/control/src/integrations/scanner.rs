@@ -10,8 +10,11 @@ use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
-use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
 use outgoing::{Client, HttpResponse, Login, Method, OutgoingError, ServerReason, StatusCode, Url};
+use outgoing::{
+    Fault, Pacer, ServerError,
+    header::{self, HeaderMap, HeaderName, HeaderValue},
+};
 use proto::admin::scan::{ThirdPartyReport, VulnerabilityReport};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
@@ -26,6 +29,7 @@ use store::removal::delete_own_manifest;
 use store::system_files::attach;
 use store::{ManifestRefusal, OWN_AUTHOR, RegistryError, RegistryResult as Result, Store};
 
+use crate::dead_letter::Retry;
 use crate::job_run::error::JobError;
 
 const METADATA_TYPE: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
@@ -36,6 +40,8 @@ const REPORT_ARTIFACT_TYPE: &str = "application/vnd.security.vulnerability.repor
 /// Annotation of an attached report with the scanner's name in this registry.
 const SCANNER_ANNOTATION: &str = "vnd.shoal.scanner";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for a request with its whole response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_SCAN_TIME: Duration = Duration::from_secs(30 * 60);
 /// Shortest and longest time between two polls. The adapter can request a time in between.
 const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -48,9 +54,8 @@ const MAX_ERROR_LENGTH: usize = 300;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdapterError {
-    /// The scanner does not support this image.
-    #[error("the scanner refused the image with status {0}{1}")]
-    Refused(StatusCode, ServerReason),
+    #[error("the scanner {} with status {status}{reason}", if *.fault == Fault::BadRequest { "refused the image" } else { "responded" })]
+    Status { status: StatusCode, fault: Fault, reason: ServerReason },
     #[error("the scanner could not scan the image: {0}")]
     Failed(String),
     #[error("the scanner did not finish the image within {} minutes", MAX_SCAN_TIME.as_secs() / 60)]
@@ -59,9 +64,6 @@ pub(crate) enum AdapterError {
     InvalidResponse(&'static str),
     #[error("the repository does not accept the scanner's report")]
     ReportRefused(#[from] ManifestRefusal),
-    /// The scanner cannot scan any image at the moment.
-    #[error("the scanner responded with status {0}{1}")]
-    Unavailable(StatusCode, ServerReason),
     #[error("the scanner cannot be reached")]
     Unreachable(#[from] OutgoingError),
     #[error(transparent)]
@@ -76,17 +78,25 @@ impl From<AdapterError> for JobError {
     }
 }
 
+impl ServerError for AdapterError {
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Status { fault, .. } => *fault,
+            Self::Unreachable(error) => error.fault(),
+            Self::Failed(_) => Fault::Failed,
+            Self::TooLong | Self::InvalidResponse(_) => Fault::Unusable,
+            Self::ReportRefused(_) | Self::Outbound(_) | Self::Registry(_) => Fault::Local,
+        }
+    }
+}
+
 impl AdapterError {
-    /// Whether the error concerns only this image, so that the next images can be scanned.
-    pub(crate) fn concerns_only_image(&self) -> bool {
-        matches!(
-            self,
-            Self::Refused(..)
-                | Self::Failed(_)
-                | Self::TooLong
-                | Self::InvalidResponse(_)
-                | Self::ReportRefused(_)
-        )
+    /// Returns when the image is tried again. `None`: the next images would fail too.
+    pub(crate) fn retry(&self) -> Option<Retry> {
+        match self {
+            Self::ReportRefused(_) | Self::Registry(RegistryError::OverQuota(_)) => Some(Retry::Soon),
+            error => Retry::after(error.fault()),
+        }
     }
 }
 
@@ -107,21 +117,29 @@ impl Adapter {
         let found = store.document(registry_id, RegistryDocument::Scanner, name)?;
         let Some(found) = found else { return Ok(None) };
         let scanner: Scanner = serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
+        let url: Url = scanner.url.parse().map_err(|_| OutboundError::Settings)?;
         let login = match &scanner.credential {
             None => None,
             Some(name) => {
-                let at: Url = scanner.url.parse().map_err(|_| OutboundError::Settings)?;
                 let id = name.parse().map_err(|_| OutboundError::Settings)?;
-                Some(store.outbound().login(store, registry_id, &at, &id).await?.0)
+                Some(store.outbound().login(store, registry_id, &url, &id).await?.0)
             }
         };
-        Ok(Some(Self { scanner, client: store.outbound().client()?.clone(), login }))
+        let basic = login.as_ref().map(Login::basic);
+        let client =
+            store.outbound().client()?.for_server(&url, [url.path()].into_iter().chain(basic.as_deref()));
+        Ok(Some(Self { scanner, client: client.with_post_timeout(REQUEST_TIMEOUT), login }))
+    }
+
+    pub(crate) fn pacer(&self) -> &Pacer {
+        self.client.pacer()
     }
 
     /// Whether the scanner responds, accepts the credential and reports vulnerabilities.
     pub(crate) async fn ping(&self) -> Result<(), AdapterError> {
-        let response =
-            self.send(Method::GET, "metadata", (header::ACCEPT, METADATA_TYPE), String::new()).await?;
+        let response = self
+            .send(&self.client, Method::GET, "metadata", (header::ACCEPT, METADATA_TYPE), String::new())
+            .await?;
         let text = check_status(response).await?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let metadata: Value =
             serde_json::from_slice(&text).map_err(|_| AdapterError::InvalidResponse("not JSON"))?;
@@ -135,6 +153,7 @@ impl Adapter {
 
     async fn send(
         &self,
+        client: &Client,
         method: Method,
         path: &str,
         (name, value): (HeaderName, &'static str),
@@ -146,13 +165,20 @@ impl Adapter {
         let authorization = self.login.as_ref().and_then(|login| login.basic().parse::<HeaderValue>().ok());
         headers.extend(authorization.map(|value| (header::AUTHORIZATION, value)));
         // Redirects are not followed: in this API, 302 means that the report is not ready.
-        let sent = self.client.upload(method, &url, headers, body);
-        Ok(tokio::time::timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| OutgoingError::TooSlow)??)
+        Ok(client.upload(method, &url, headers, body).await?)
     }
 
     /// Lets the adapter scan an image, and returns the report unchanged. The adapter pulls the image with the bearer
     /// token `token`. If the future is dropped, the adapter still finishes the scan.
     pub(crate) async fn scan(
+        &self,
+        image: (&RepositoryId, &Digest, &str),
+        token: &str,
+    ) -> Result<Bytes, AdapterError> {
+        self.pacer().ask(&image.0.to_string(), self.request_report(image, token)).await
+    }
+
+    async fn request_report(
         &self,
         (repository, digest, media_type): (&RepositoryId, &Digest, &str),
         token: &str,
@@ -163,13 +189,14 @@ impl Adapter {
             "enabled_capabilities": [{ "type": "vulnerability", "produces_mime_types": [REPORT_TYPE] }],
         });
         let kind = (header::CONTENT_TYPE, SCAN_REQUEST_TYPE);
-        let accepted = self.send(Method::POST, "scan", kind, request.to_string()).await?;
+        let client = &self.client.clone().patient();
+        let accepted = self.send(client, Method::POST, "scan", kind, request.to_string()).await?;
         let accepted = check_status(accepted).await?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let path = format!("scan/{}/report", parse_scan_id(&accepted)?);
         let began = Instant::now();
         loop {
             let response =
-                self.send(Method::GET, &path, (header::ACCEPT, REPORT_TYPE), String::new()).await?;
+                self.send(client, Method::GET, &path, (header::ACCEPT, REPORT_TYPE), String::new()).await?;
             match response.status() {
                 StatusCode::OK => {
                     return check_report(response.read(MAX_REPORT_SIZE, RESPONSE_TIMEOUT).await?);
@@ -192,13 +219,8 @@ impl Adapter {
 }
 
 async fn check_status(response: HttpResponse) -> Result<HttpResponse, AdapterError> {
-    match response.status() {
-        status if status.is_success() => Ok(response),
-        status @ (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) => {
-            Err(AdapterError::Refused(status, ServerReason::read(response).await))
-        }
-        status => Err(AdapterError::Unavailable(status, ServerReason::read(response).await)),
-    }
+    let Some(fault) = response.fault().map(Fault::at_shared_url) else { return Ok(response) };
+    Err(AdapterError::Status { status: response.status(), fault, reason: ServerReason::read(response).await })
 }
 
 /// Returns the id of an accepted scan. It becomes part of a path, so only safe characters are allowed.

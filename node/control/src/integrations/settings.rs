@@ -275,7 +275,7 @@ impl IntegrationSettings for Webhook {
         let Some(receiver) = WebhookReceiver::find(&control.store, registry, name).await? else {
             return Ok(None);
         };
-        Ok(Some(receiver.test(&control.store, registry, now_ms()).await?))
+        Ok(Some(receiver.test(registry, now_ms()).await?))
     }
 }
 

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::signer;
+use crate::dead_letter::DeadLetters;
 use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
@@ -105,7 +106,10 @@ pub async fn signatures(
         |event: &EventRecord| event.repository == *repository && event.change == Change::ImagePushed(digest);
     let is_pending = state::event::has_pending_event(&reader, &job, MAX_PENDING_EVENTS, is_push)?;
     let failed = state::job::job(&reader, &job)?.filter(|record| record.failures > 0);
-    let failure = failed.and_then(|mut record| record.ended.pop()).map(|ended| ended.summary);
+    let letters = DeadLetters { store: &control.store, job: &job };
+    let refusal = letters.find(&letters.image_event(repository, digest))?.map(|letter| letter.reason);
+    let is_pending = is_pending || refusal.is_some();
+    let failure = refusal.or_else(|| failed?.ended.pop().map(|ended| ended.summary));
     drop(reader);
     let gates = &control.gates;
     let signed =

@@ -2,5 +2,6 @@
 
 pub mod clock;
 pub(crate) mod error;
+pub(crate) mod events;
 pub(crate) mod info;
 pub(crate) mod progress;

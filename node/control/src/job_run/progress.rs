@@ -1,6 +1,6 @@
 //! Progress and result of one run, which a job reports to the module that runs it.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// Progress of a run, in images or blobs.
 #[derive(Debug, Default)]
@@ -11,6 +11,8 @@ pub(crate) struct JobProgress {
     pub(crate) total: AtomicU64,
     /// Freed disk space. Each blob counts once, however many copies it had.
     pub(crate) freed_bytes: AtomicU64,
+    /// Whether the run has done work that no later run has to repeat.
+    pub(crate) has_advanced: AtomicBool,
 }
 
 pub(crate) struct JobResult {

@@ -27,7 +27,7 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 /// Time for which a node that stopped reporting during a job gets no new job, unless all nodes did so. After this time,
 /// the cluster knows whether the node is unreachable.
 const AVOID_TIME: Duration = Duration::from_secs(600);
-/// Time between two searches for exports with images to retry, which read all their dead letters, and for
+/// Time between two searches for jobs with work to retry, which read all dead letters, and for
 /// imports whose next pass is due.
 const RETRY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -56,9 +56,16 @@ impl PeriodicTask for JobScheduler {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let commands = self.steps()?.into_iter().map(|step| Command::Job(Box::new(step)));
+        let mut commands = Vec::from_iter(self.steps()?.into_iter().map(|step| Command::Job(Box::new(step))));
+        if self.retries_polled.elapsed() >= RETRY_POLL_INTERVAL {
+            self.retries_polled = Instant::now();
+            let (reader, now_ms) = (self.metadata.read_local()?, self.metadata.leader_time());
+            commands.extend(dead_letter::due_retries(&reader, now_ms)?);
+            let passes = imports::job::due_passes(&reader, now_ms)?;
+            commands.extend(passes.into_iter().map(|step| Command::Job(Box::new(step))));
+        }
         // A refused step means that the state has changed. The next check uses the new state.
-        propose_all(&self.metadata, commands).await?;
+        propose_all(&self.metadata, commands.into_iter()).await?;
         Ok(())
     }
 }
@@ -99,11 +106,6 @@ impl JobScheduler {
         let responding: Vec<NodeId> = active.into_keys().collect();
         steps.extend(backup::due_request(&reader, now_ms)?);
         steps.extend(vulndb::stored::due_request(&reader, now_ms)?);
-        if self.retries_polled.elapsed() >= RETRY_POLL_INTERVAL {
-            self.retries_polled = Instant::now();
-            steps.extend(dead_letter::due_retries(&reader, now_ms)?);
-            steps.extend(imports::job::due_passes(&reader, now_ms)?);
-        }
         let mut due = state::job::due_jobs(&reader, now_ms, workers.len() * MAX_JOBS_PER_NODE)?;
         // Rotates the accounts and the nodes every 500 ms, because `assign` breaks ties in favour of the first.
         let turn = usize::try_from(now_ms / 500).unwrap_or(0);

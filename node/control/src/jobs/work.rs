@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster::StateChanges;
 use cluster_core::command::job::MAX_SUMMARY_BYTES;
 use cluster_core::command::{Command, JobChange, JobCommand, Response};
-use cluster_core::record::{Job, JobRun, Outcome};
+use cluster_core::record::{Job, JobRecord, JobRun, Outcome};
 use cluster_core::state;
 use futures::FutureExt as _;
 use macros::boxed;
@@ -187,7 +187,7 @@ impl Run {
                 }
             }
         };
-        if outcome == Outcome::Failed && self.belongs_elsewhere().await {
+        if outcome == Outcome::Failed && (self.ends_earlier_failures() || self.belongs_elsewhere().await) {
             outcome = Outcome::Unfinished;
         }
         let done = self.progress.done.load(Relaxed);
@@ -206,12 +206,21 @@ impl Run {
         self.propose(JobChange::End { number, outcome, done, summary }).await;
     }
 
+    /// Whether the run has made progress after failed ones. It then counts as unfinished, so that the pauses begin anew.
+    fn ends_earlier_failures(&self) -> bool {
+        self.progress.has_advanced.load(Relaxed)
+            && self.job_record().is_some_and(|record| record.failures > 0)
+    }
+
+    fn job_record(&self) -> Option<JobRecord> {
+        state::job::job(&self.context.images.store().metadata().read_local().ok()?, &self.job).ok()?
+    }
+
     /// Whether the job has failed at a full node, of which the leader did not know yet, while others have room. Not twice
     /// in a row: if the job comes back, its failures must count, so that it pauses.
     async fn belongs_elsewhere(&self) -> bool {
-        let reader = self.context.images.store().metadata().read_local().ok();
-        let record = reader.and_then(|reader| state::job::job(&reader, &self.job).ok()?);
-        let is_back = record
+        let is_back = self
+            .job_record()
             .is_none_or(|record| record.ended.last().is_some_and(|last| last.run.node == self.record.node));
         !is_back && self.job != Job::Backup && self.readiness.observe().await.has_room_elsewhere
     }
@@ -251,7 +260,7 @@ impl Run {
             Job::Scanner(from, name) => {
                 external_scan::run(&self.context, (from, name), is_requested, progress).await
             }
-            Job::Signing(from) => signing::sign(gates, from, progress).await,
+            Job::Signing(from) => signing::sign(gates, from, is_requested, progress).await,
             Job::Webhook(from, name) => webhook::run(store, (from, name), is_requested, progress).await,
         }
     }

@@ -11,6 +11,7 @@ pub mod node_name;
 pub mod node_report;
 pub mod problems;
 pub mod readiness;
+mod refused_logins;
 pub mod registration;
 pub mod replacement;
 pub(crate) mod state_counts;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use auth::provider::ProviderCache;
 use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
 use cluster_core::readiness::VolumeState;
 use macros::boxed;
@@ -13,6 +14,7 @@ use runtime::telemetry::open_files;
 use tokio::time::timeout;
 use upstream::Upstreams;
 
+use super::refused_logins::refused_logins;
 use crate::certificates::NodeCertificate;
 use crate::nodes::network;
 use crate::nodes::readiness::ReadinessMonitor;
@@ -21,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct NodeReporter {
     upstreams: Upstreams,
+    providers: Arc<ProviderCache>,
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
     certificate: Option<Arc<NodeCertificate>>,
@@ -70,6 +73,7 @@ impl PeriodicTask for NodeReporter {
             crowded_cache: store::eviction::crowded_cache(self.upstreams.store())
                 .as_ref()
                 .map(ToString::to_string),
+            refused_logins: refused_logins(&self.upstreams, &self.providers).unwrap_or_default(),
         });
         Ok(())
     }
@@ -78,12 +82,13 @@ impl PeriodicTask for NodeReporter {
 impl NodeReporter {
     pub fn new(
         upstreams: Upstreams,
+        providers: Arc<ProviderCache>,
         readiness: Arc<ReadinessMonitor>,
         clock: Arc<ClusterClock>,
         certificate: Option<Arc<NodeCertificate>>,
     ) -> Self {
         let (started, disk_history) = (Instant::now(), DiskHistory::default());
-        Self { upstreams, readiness, clock, certificate, started, disk_history }
+        Self { upstreams, providers, readiness, clock, certificate, started, disk_history }
     }
 
     fn running_fetches(&self) -> Vec<RunningFetch> {

@@ -1,13 +1,12 @@
-//! Reads the blob counts, failed jobs, incomplete exports and expiring robot tokens that the cluster's status shows. The
+//! Reads the blob counts, failed jobs, work that was set aside, and expiring robot tokens that the cluster's status shows. The
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
 use cluster::Metadata;
-use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport, IncompleteImport};
+use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteImport, SetAside};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
 use proto::admin::bucket::BucketSummary;
-use proto::admin::integration::DeadLetter;
 use store::RegistryError;
 
 use crate::backup::resume::waiting_jobs;
@@ -19,8 +18,7 @@ pub(crate) struct StateCounts {
     /// Blobs that must survive the loss of a region, but have no copies in a second one.
     pub(crate) blobs_in_one_region: u64,
     pub(crate) failed_jobs: Vec<FailedJob>,
-    pub(crate) incomplete_exports: Vec<IncompleteExport>,
-    pub(crate) incomplete_replications: Vec<IncompleteExport>,
+    pub(crate) set_aside: Vec<SetAside>,
     pub(crate) stopped_caches: Vec<cluster_core::plan::problems::StoppedCache>,
     pub(crate) incomplete_imports: Vec<IncompleteImport>,
     pub(crate) paused_by_restore: Vec<String>,
@@ -38,14 +36,6 @@ impl StateCounts {
             failed_jobs.extend(state::job::job(&reader, &job)?.and_then(|record| failed_job(&job, &record)));
         }
         let blobs = incomplete_blobs::count(&reader, &totals, now_ms)?;
-        let incomplete = |prefix| -> Result<Vec<_>, RegistryError> {
-            Ok(dead_letter::of_jobs(&reader, prefix)?
-                .iter()
-                .filter_map(|(job, letters)| incomplete_export(job, letters))
-                .collect())
-        };
-        let (incomplete_exports, incomplete_replications) =
-            (incomplete("export/")?, incomplete("replication/")?);
         let mut expiring_robots = Vec::new();
         for (id, token) in
             state::principal::robot_token::filter_robot_tokens(&reader, |id, token| Some((id, token)))?
@@ -59,27 +49,12 @@ impl StateCounts {
             bucket: bucket::status::summary(metadata)?,
             blobs_in_one_region: totals.blobs_in_one_region,
             failed_jobs,
-            incomplete_exports,
-            incomplete_replications,
+            set_aside: dead_letter::set_aside(&reader)?,
             stopped_caches: crate::caches::deletions::stopped_caches(&reader)?,
             incomplete_imports: imports::incomplete(&reader)?,
             paused_by_restore: waiting_jobs(&reader)?.iter().map(Job::to_string).collect(),
         })
     }
-}
-
-fn incomplete_export(job: &Job, letters: &[DeadLetter]) -> Option<IncompleteExport> {
-    let last = letters.iter().max_by_key(|letter| letter.at_ms)?;
-    Some(IncompleteExport {
-        name: match job {
-            Job::Replication(_, to) => to.to_string(),
-            _ => job.document()?.id.to_string(),
-        },
-        job: job.to_string(),
-        changes: letters.len(),
-        since_ms: letters.iter().map(|letter| letter.event.time_ms).min()?,
-        reason: format!("{}: {}", last.event.repository, last.reason),
-    })
 }
 
 /// Describes a job whose last run failed.

@@ -8,42 +8,31 @@ pub(crate) mod backfill;
 pub mod backfills;
 pub mod configuration;
 mod deletion;
-mod retries;
 pub(crate) mod steps;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use auth::Authenticator;
 use auth::authorizer::Authorizer;
-use cluster::Metadata;
 use cluster_core::access::{Caller, Permission, Resource};
-use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection, steps};
-use cluster_core::record::{EventRecord, Job};
+use cluster_core::record::Job;
 use cluster_core::state;
 use copies::holdings::HoldingsService;
 use futures::{StreamExt as _, TryStreamExt};
 use node_core::images::Images;
 use proto::identity::RegistryId;
 use store::RegistryError;
-use tokio::time::Instant;
 
+use crate::dead_letter::{DeadLetters, image_of};
 use crate::job_run::error::JobError;
+use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::push_order::PushOrder;
 use steps::{Admission, Replication, rules};
 
-/// Events processed together.
-const BATCH_SIZE: usize = 50;
 const MAX_CONCURRENT_IMAGES: usize = 8;
-/// Time after which a run ends once the current events are processed, so that other jobs get their turn.
-const MAX_RUN_TIME: Duration = Duration::from_secs(30);
-/// Time for which a run waits for further events. So pushes that follow each other need not wait for the scheduler.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Services that replication needs, and shares with other jobs.
 #[derive(Clone)]
@@ -84,23 +73,19 @@ impl Admission for JobContext {
 }
 
 /// Processes the events of the registry `from` until there are no more for a while. First tries the images again that
-/// upstream did not send, if it is time or a person has started the run.
+/// were set aside, if it is time or a person has started the run.
 pub(crate) async fn run(
     context: &JobContext,
     (from, to): (&RegistryId, &RegistryId),
     is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let (metadata, job) = (context.images.store().metadata(), Job::Replication(from.clone(), to.clone()));
+    let (store, job) = (context.images.store(), &Job::Replication(from.clone(), to.clone()));
     let retry = |(repository, digest)| Step::Copy { repository, digest, tags: TagSelection::All };
-    execute(
-        context,
-        (from, to),
-        retries::due(context.images.store(), &job, is_requested)?.into_iter().map(retry).collect(),
-    )
-    .await?;
-    let mut events = PendingEvents::new(metadata, job)?;
-    while let Some(batch) = events.next(progress).await? {
+    let due = DeadLetters { store, job }.due(is_requested)?;
+    execute(context, (from, to), due.iter().filter_map(image_of).map(retry).collect()).await?;
+    let mut events = PendingEvents::new(store.metadata(), job, progress)?;
+    while let Some(batch) = events.next().await? {
         execute(context, (from, to), steps(batch.iter().map(|(_, event)| event))).await?;
     }
     Ok(events.finished())
@@ -130,69 +115,4 @@ async fn execute(
         }
     });
     steps.buffer_unordered(MAX_CONCURRENT_IMAGES).try_collect().await
-}
-
-/// Events that a job processes, in batches.
-pub(crate) struct PendingEvents<'a> {
-    metadata: &'a Metadata,
-    job: Job,
-    /// Number of the last returned event.
-    position: u64,
-    processed: u64,
-    started: Instant,
-    is_complete: bool,
-}
-
-impl<'a> PendingEvents<'a> {
-    /// Starts at the saved position of the job.
-    pub(crate) fn new(metadata: &'a Metadata, job: Job) -> Result<Self, JobError> {
-        let record = state::job::job(&metadata.read_local()?, &job)?;
-        let position = record.map_or(0, |record| record.last_event);
-        Ok(Self { metadata, job, position, processed: 0, started: Instant::now(), is_complete: true })
-    }
-
-    /// Returns the next events with their numbers. Reports the events of the last call as processed. `None`: there are
-    /// no more for now, or the run has reached its time limit.
-    pub(crate) async fn next(
-        &mut self,
-        progress: &JobProgress,
-    ) -> Result<Option<Vec<(u64, EventRecord)>>, JobError> {
-        self.mark_processed(self.position).await?;
-        progress.done.store(self.processed, Relaxed);
-        let Some(registry) = self.job.event_registry() else { return Ok(None) };
-        if self.started.elapsed() > MAX_RUN_TIME {
-            self.is_complete = false;
-            return Ok(None);
-        }
-        let until = Instant::now() + IDLE_TIMEOUT;
-        loop {
-            let page = {
-                let reader = self.metadata.read_local()?;
-                state::event::events_of_registry(&reader, registry, self.position, BATCH_SIZE)?
-            };
-            if let Some((last, _)) = page.items.last() {
-                self.position = *last;
-                self.processed += page.items.len() as u64;
-                return Ok(Some(page.items));
-            }
-            if Instant::now() >= until {
-                return Ok(None);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Saves the job's position: all events up to and including the number `event` are processed.
-    pub(crate) async fn mark_processed(&self, event: u64) -> Result<(), JobError> {
-        let record = state::job::job(&self.metadata.read_local()?, &self.job)?;
-        if record.is_some_and(|record| record.last_event < event) {
-            let command = JobCommand { job: self.job.clone(), change: JobChange::AdvanceTo { event } };
-            self.metadata.propose(Command::Job(Box::new(command))).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn finished(self) -> JobResult {
-        JobResult { is_complete: self.is_complete, summary: format!("{} events processed", self.processed) }
-    }
 }

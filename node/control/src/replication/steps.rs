@@ -19,13 +19,10 @@ use store::tagged_images::tags_pointing_to;
 use store::{ManifestRefusal, RefusableResult, RegistryError, RegistryResult as Result};
 use upstream::Upstreams;
 
-use super::{deletion, retries};
+use super::deletion;
+use crate::dead_letter::{DeadLetters, Retry, Setback};
 use crate::lifecycle::plan::report_pulls_for_plan;
 use crate::push_order::PushTicket;
-
-/// Failure codes of an image that is tried again.
-const RECALLED: &str = "ImageRecalled";
-const UPSTREAM_UNAVAILABLE: &str = "UpstreamUnavailable";
 
 /// Decides whether the owner of the target registry accepts images of another account.
 pub(crate) trait Admission: Sync {
@@ -57,14 +54,14 @@ impl<A: Admission> Replication<'_, A> {
     /// Executes a replication step if the rules include it. Cancel safe and idempotent.
     ///
     /// # Errors
-    /// Only temporary failures. A permanent failure is stored with the image instead.
+    /// Only failures of the whole cluster. An image that fails is set aside instead.
     pub(crate) async fn execute(&self, step: Step, ticket: &PushTicket) -> Result<()> {
         let (Step::Copy { repository, .. }
         | Step::Untag { repository, .. }
         | Step::Delete { repository, .. }) = &step;
         let Some(replicated_kinds) = self.rules.replicated_changes(&repository.name, self.target) else {
             return match &step {
-                Step::Copy { repository, digest, .. } => self.record_retry(repository, *digest, None).await,
+                Step::Copy { repository, digest, .. } => self.settle(repository, *digest, None).await,
                 _ => Ok(()),
             };
         };
@@ -109,10 +106,8 @@ impl<A: Admission> Replication<'_, A> {
         ticket: &PushTicket,
     ) -> Result<Option<String>> {
         let failure = if !self.admission.admits(self.source, target_repository)? {
-            Some((
-                "AccessDenied",
-                "the policy of the target registry does not allow the replication".to_owned(),
-            ))
+            let reason = "the policy of the target registry does not allow the replication";
+            Some((("AccessDenied", Retry::Rarely), reason.to_owned()))
         } else {
             let copied = match images::complete(self.upstreams, repository, digest, images::Completion::Job)
                 .await
@@ -128,19 +123,15 @@ impl<A: Admission> Replication<'_, A> {
                 Ok(Ok(())) => None,
                 // The deletion of the image is replicated by its own event.
                 Ok(Err(ImageCopyError::NotFound)) => {
-                    return self.record_retry(repository, digest, None).await.map(|()| None);
+                    return self.settle(repository, digest, None).await.map(|()| None);
                 }
                 Ok(Err(refusal)) => Some((failure_code(&refusal), error_chain(&refusal))),
-                Err(RegistryError::OverQuota(quota)) => Some(("LimitExceeded", quota.to_string())),
+                Err(RegistryError::OverQuota(quota)) => Some((OVER_QUOTA, quota.to_string())),
                 Err(error) => return Err(error),
             }
         };
-        if let Some((failure, reason)) = &failure {
-            tracing::warn!(%repository, %digest, to = %self.target, failure, reason, "image not replicated completely");
-        }
-        let passing = failure.clone().filter(|(code, _)| [UPSTREAM_UNAVAILABLE, RECALLED].contains(code));
-        self.record_retry(repository, digest, passing.map(|(_, reason)| reason)).await?;
-        let failure = failure.map(|(code, _)| code.to_owned());
+        self.settle(repository, digest, failure.clone().map(|((_, retry), reason)| (retry, reason))).await?;
+        let failure = failure.map(|((code, _), _)| code.to_owned());
         let result = RecordReplica {
             repository: repository.clone(),
             digest,
@@ -152,14 +143,15 @@ impl<A: Admission> Replication<'_, A> {
         Ok(failure)
     }
 
-    async fn record_retry(
+    async fn settle(
         &self,
         repository: &RepositoryId,
         digest: Digest,
-        reason: Option<String>,
+        setback: Option<Setback>,
     ) -> Result<()> {
-        let job = Job::Replication(self.source.clone(), self.target.clone());
-        retries::record(self.upstreams.store(), &job, repository, digest, reason).await
+        let job = &Job::Replication(self.source.clone(), self.target.clone());
+        let letters = DeadLetters { store: self.upstreams.store(), job };
+        letters.settle(letters.image_event(repository, digest), setback).await
     }
 
     async fn copy_admitted(
@@ -201,15 +193,17 @@ impl<A: Admission> Replication<'_, A> {
     }
 }
 
-fn failure_code(refusal: &ImageCopyError) -> &'static str {
+const OVER_QUOTA: (&str, Retry) = ("LimitExceeded", Retry::Soon);
+
+/// Returns the code of a failure in ECR's API, and when the image is tried again.
+fn failure_code(refusal: &ImageCopyError) -> (&'static str, Retry) {
     match refusal {
-        ImageCopyError::NotFound => "ImageNotFound",
-        ImageCopyError::Upstream(_) => UPSTREAM_UNAVAILABLE,
-        ImageCopyError::Refused(ManifestRefusal::Recalled(_)) => RECALLED,
-        ImageCopyError::LayerLost(_) => "LayerInaccessible",
-        ImageCopyError::Refused(ManifestRefusal::OverQuota(_)) | ImageCopyError::TooMany(_) => {
-            "LimitExceeded"
-        }
-        ImageCopyError::Refused(_) | ImageCopyError::TagInUse(_) => "UnableToReplicate",
+        ImageCopyError::NotFound => ("ImageNotFound", Retry::Rarely),
+        ImageCopyError::Upstream(_) => ("UpstreamUnavailable", Retry::Soon),
+        ImageCopyError::Refused(ManifestRefusal::Recalled(_)) => ("ImageRecalled", Retry::Soon),
+        ImageCopyError::LayerLost(_) => ("LayerInaccessible", Retry::Soon),
+        ImageCopyError::Refused(ManifestRefusal::OverQuota(_)) => OVER_QUOTA,
+        ImageCopyError::TooMany(_) => ("LimitExceeded", Retry::Rarely),
+        ImageCopyError::Refused(_) | ImageCopyError::TagInUse(_) => ("UnableToReplicate", Retry::Rarely),
     }
 }

@@ -10,6 +10,7 @@ use proto::digest::Digest;
 use runtime::telemetry::log::error_chain;
 
 use super::vulndb::needs;
+use crate::dead_letter::{DeadLetters, Retry};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::JobResult;
 
@@ -25,7 +26,9 @@ pub(crate) async fn scan(
     let job = Job::Scan(repository.clone(), *digest);
     let failures =
         state::job::job(&gates.store().metadata().read_local()?, &job)?.map_or(0, |job| job.failures);
+    let mut retry = None;
     let scan = if failures >= MAX_ATTEMPTS {
+        retry = Some(Retry::ByHand);
         EndedScan::without_findings(
             ScanState::Failed,
             "the scan was interrupted too often, possibly because of this image".to_owned(),
@@ -37,7 +40,10 @@ pub(crate) async fn scan(
                 return Ok(JobResult { is_complete: false, summary: "waits for advisories".to_owned() });
             }
             Err(error) if failures + 1 < MAX_ATTEMPTS => return Err(error),
-            Err(error) => EndedScan::without_findings(ScanState::Failed, error_chain(&error)),
+            Err(error) => {
+                retry = Some(Retry::Rarely);
+                EndedScan::without_findings(ScanState::Failed, error_chain(&error))
+            }
         }
     };
     let summary = match scan.reason.as_str() {
@@ -47,6 +53,10 @@ pub(crate) async fn scan(
         },
         reason => reason.to_owned(),
     };
+    let letters = DeadLetters { store: gates.store(), job: &job };
+    letters
+        .settle(letters.image_event(repository, *digest), retry.map(|retry| (retry, summary.clone())))
+        .await?;
     let advisories = scan.advisories_digest;
     let command = RecordScan { repository: repository.clone(), digest: *digest, scan };
     gates.store().metadata().propose(ImageCommand::RecordScan(command).into()).await?;

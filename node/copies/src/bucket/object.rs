@@ -17,7 +17,7 @@ use outgoing::{Bucket, BucketError};
 use peer::exchange::PieceLayout;
 use proto::bucket::layout::{blob_object, pieces_object};
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::error::ObjectError;
 use super::health::BucketMetrics;
@@ -30,6 +30,7 @@ pub const LATER_LEAF_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_PROGRESS: usize = 16 << 10;
 /// Silence after which the same bytes are requested again.
 const HEDGE_DELAY: Duration = Duration::from_secs(2);
+/// Pause after the first failure. It doubles until bytes arrive.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Readings with the same wrong bytes that show damage. Bytes that change on the way differ each time.
 const EQUAL_READINGS: usize = 3;
@@ -167,17 +168,23 @@ impl RangeReader {
     async fn take(&mut self, object: &Object, length: u64) -> Result<Bytes, ObjectError> {
         let length = length as usize;
         let (mut taken, mut deadline) = (BytesMut::with_capacity(length), object.deadline());
-        let mut failure = ObjectError::no_response();
+        let (mut failure, mut delay) = (ObjectError::no_response(), RETRY_DELAY);
         // Of an empty object, the existence is checked.
         while taken.len() < length || self.body.is_none() {
             if self.chunk.is_empty() {
-                match timeout_at(deadline, self.receive(object)).await.map_err(|_| failure.clone())? {
+                let too_late =
+                    |_| object.client.slow_down().map_or_else(|| failure.clone(), ObjectError::unavailable);
+                match timeout_at(deadline, self.receive(object)).await.map_err(too_late)? {
                     Err(error @ BucketError::Failed { .. }) => {
                         failure = error.into();
-                        sleep(RETRY_DELAY).await;
+                        sleep_until(deadline.min(Instant::now() + delay)).await;
+                        delay *= 2;
                     }
                     received => received?,
                 }
+            }
+            if !self.chunk.is_empty() {
+                delay = RETRY_DELAY;
             }
             let part = self.chunk.split_to(self.chunk.len().min(length - taken.len()));
             if taken.len() % MIN_PROGRESS + part.len() >= MIN_PROGRESS {
@@ -196,7 +203,9 @@ impl RangeReader {
         let Some(mut body) = self.body.take() else {
             let mut requests = FuturesUnordered::new();
             while self.body.is_none() {
-                requests.push(object.client.open_range(&self.name, self.size, self.rest.clone()));
+                if requests.is_empty() || object.client.slow_down().is_none() {
+                    requests.push(object.client.open_range(&self.name, self.size, self.rest.clone()));
+                }
                 self.body = timeout(HEDGE_DELAY, requests.next()).await.ok().flatten().transpose()?;
             }
             return Ok(());

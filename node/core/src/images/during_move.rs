@@ -33,7 +33,7 @@ pub(super) async fn check_against_move(
             continue;
         }
         match refresh(upstreams, repository, &source, &reference).await {
-            Err(error) if !error.is_missing() => {
+            Err(error) if !error.fault().is_missing() => {
                 return Ok(Err(ManifestRefusal::SourceUnavailable(tag.clone())));
             }
             Ok(there) if there.manifest.as_ref().is_some_and(|(found, _)| found.digest != put.digest) => {

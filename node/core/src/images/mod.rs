@@ -205,7 +205,7 @@ pub fn counts_as_missing(
     error: &ImageError,
 ) -> Result<bool, AccessError> {
     let is_outage = match error {
-        ImageError::Upstream { source, .. } => source.is_outage(),
+        ImageError::Upstream { source, .. } => source.fault().is_outage(),
         ImageError::CutOff(_) | ImageError::Registry(RegistryError::Read(ReadError::Unavailable(_))) => {
             store.edge().is_some_and(|edge| edge.accepts_pushes())
         }

@@ -111,7 +111,7 @@ pub async fn read_here(
             Ok(image)
         }
         Ok(Answer::Forward(_)) | Err(ImageError::MayNotFetch) => Err(ImageError::NotFound),
-        Err(ImageError::Upstream { source, .. }) if source.is_missing() => Err(ImageError::NotFound),
+        Err(ImageError::Upstream { source, .. }) if source.fault().is_missing() => Err(ImageError::NotFound),
         Err(error) => Err(error),
     }
 }

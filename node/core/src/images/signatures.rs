@@ -35,7 +35,7 @@ pub async fn fetch_signatures(
     refresh_referrers(upstreams, repository, upstream, *image, Withdrawals::UnlessGated).await?;
     if let Ok(tag) = cosign::signature_tag(image).parse() {
         match fetch_tag(upstreams, repository, upstream, &tag).await {
-            Err(error) if error.is_missing() => {}
+            Err(error) if error.fault().is_missing() => {}
             refreshed => refreshed?,
         }
     }

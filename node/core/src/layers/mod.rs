@@ -179,7 +179,7 @@ async fn fetch(
             let passed = pass_on(upstreams, repository, upstream, digest).await.map_err(failed)?;
             Ok(Some(Answer::Here(Layer::PassedOn(passed))))
         }
-        Err(error) if !error.is_missing() => Err(failed(error)),
+        Err(error) if !error.fault().is_missing() => Err(failed(error)),
         _ => Ok(None),
     }
 }

@@ -19,6 +19,8 @@ use reqwest::{Body, Method, StatusCode, Url};
 
 use crate::client::{Client, HttpResponse, OutgoingError};
 use crate::failure::ConnectionFailure;
+use crate::fault::{Fault, ServerError};
+use crate::pacer::with_sources;
 
 /// Largest response in bytes. It holds one range of an object, or one page of a list.
 const MAX_RESPONSE_SIZE: usize = 32 << 20;
@@ -60,6 +62,7 @@ pub(super) struct ErrorResponse {
     pub(super) details: String,
     /// Region of the bucket.
     pub(super) region: String,
+    pub(super) retry_after: Option<Duration>,
 }
 
 impl ErrorResponse {
@@ -94,7 +97,8 @@ impl Connector {
             .tls_certs_only([])
             .connect_timeout(METADATA_CONNECT_TIMEOUT)
             .timeout(METADATA_TIMEOUT);
-        Ok(Self { client: client.clone(), metadata: Some(metadata.build()?) })
+        let client = client.for_essential_server("the source of the role", Duration::ZERO);
+        Ok(Self { client, metadata: Some(metadata.build()?) })
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, OutgoingError> {
@@ -136,6 +140,7 @@ impl Connector {
                 message: element(&body, "Message"),
                 details: element(&body, "Details") + &element(&body, "AuthenticationErrorDetail"),
                 region: region.map_or_else(|| element(&body, "Region"), printable),
+                retry_after: response.retry_after(),
             }));
         }
         if is_list && !is_list_page(&String::from_utf8_lossy(&body)) {
@@ -157,27 +162,52 @@ impl HttpConnector for Connector {
 #[async_trait]
 impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> Result<StoreResponse, HttpError> {
-        self.exchange(request).await.map_err(|cause| {
+        let (pacer, object) = (self.client.pacer(), request.uri().path().to_owned());
+        // A bucket that fails at writes may still serve pulls.
+        let response = match *request.method() {
+            Method::GET | Method::HEAD => pacer.probe(&object, self.exchange(request)).await,
+            _ => pacer.ask(&object, self.exchange(request)).await,
+        };
+        response.map_err(|cause| {
             // The library repeats requests after errors of the first kind. All of ours can be repeated safely.
-            let kind = if cause.is_temporary() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+            let kind =
+                if cause.fault().is_passing() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
             HttpError::new(kind, RequestFailure { is_for_role: self.metadata.is_some(), cause })
         })
     }
 }
 
-impl FailureCause {
-    fn is_temporary(&self) -> bool {
+impl From<OutgoingError> for FailureCause {
+    fn from(error: OutgoingError) -> Self {
+        Self::Connection(error)
+    }
+}
+
+impl ServerError for FailureCause {
+    fn fault(&self) -> Fault {
         use ConnectionFailure::{Certificate, NoTls, PrivateNetwork};
         match self {
-            Self::Connection(OutgoingError::Forbidden(..) | OutgoingError::TooLarge(_)) => false,
-            Self::Connection(error) => {
-                !matches!(error.connection_failure(), Certificate | NoTls | PrivateNetwork)
+            Self::Connection(OutgoingError::Forbidden(..)) => Fault::Local,
+            Self::Connection(error)
+                if matches!(error.connection_failure(), Certificate | NoTls | PrivateNetwork) =>
+            {
+                Fault::Local
             }
-            Self::InvalidList => false,
-            // S3 reports an idle upload with status 400.
-            Self::Response(ErrorResponse { status, code, .. }) => {
-                matches!(status.as_u16(), 408 | 429 | 500 | 502..=504) || code == "RequestTimeout"
-            }
+            Self::Connection(error) => error.fault(),
+            Self::InvalidList => Fault::Unusable,
+            Self::Response(response) => match response.code.as_str() {
+                "SlowDown" | "ServerBusy" => Fault::SlowDown(response.retry_after),
+                // S3 reports an idle upload with status 400.
+                "RequestTimeout" => Fault::Failed,
+                _ if response.refuses_login() => Fault::LoginRefused,
+                // A redirect names another region, and a full bucket stays full for a while.
+                _ if response.status.is_redirection()
+                    || response.status == StatusCode::INSUFFICIENT_STORAGE =>
+                {
+                    Fault::Refused
+                }
+                _ => Fault::of_status(response.status, response.retry_after),
+            },
         }
     }
 }
@@ -231,11 +261,6 @@ pub(super) fn element(xml: &str, name: &str) -> String {
 /// Returns the beginning of the first line of a text from outside.
 pub(super) fn printable(text: &str) -> String {
     text.chars().take_while(|character| !character.is_control()).take(MAX_TEXT_LENGTH).collect()
-}
-
-fn with_sources(error: &(dyn std::error::Error + 'static)) -> String {
-    let errors = std::iter::successors(Some(error), |error| error.source());
-    errors.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 #[cfg(test)]

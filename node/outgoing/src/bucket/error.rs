@@ -5,6 +5,8 @@ use std::error::Error;
 use proto::bucket::BucketKind;
 
 use super::connector::{ErrorResponse, FailureCause, RequestFailure, printable};
+use crate::client::OutgoingError;
+use crate::fault::Fault;
 use crate::reason::ServerReason;
 
 /// Permissions that S3 needs on the KMS key of a bucket. Its message names the one that is missing.
@@ -103,6 +105,12 @@ impl Operation {
             (Some(failure @ RequestFailure { cause: FailureCause::Response(response), .. }), _) => self
                 .known_error(kind, object, response)
                 .unwrap_or_else(|| self.failed(object, failure.to_string())),
+            (
+                Some(RequestFailure {
+                    cause: FailureCause::Connection(OutgoingError::Paused(pause)), ..
+                }),
+                _,
+            ) if pause.fault == Fault::LoginRefused => BucketError::WrongLogin(pause.reason.to_string()),
             (Some(failure), _) => self.failed(object, failure.to_string()),
             // Azure reports the result of a deletion inside a successful response.
             (None, object_store::Error::NotFound { .. }) => BucketError::NoObject(object.to_owned()),
@@ -114,7 +122,7 @@ impl Operation {
     }
 
     fn known_error(self, kind: BucketKind, object: &str, response: &ErrorResponse) -> Option<BucketError> {
-        let ErrorResponse { status, code, region, message, details } = response;
+        let ErrorResponse { status, code, region, message, details, .. } = response;
         Some(match (status.as_u16(), code.as_str()) {
             (301 | 307, _) | (_, "AuthorizationHeaderMalformed") if !region.is_empty() => {
                 BucketError::OtherRegion(region.clone())
@@ -163,6 +171,12 @@ impl Operation {
             }
             _ => return None,
         })
+    }
+}
+
+impl ErrorResponse {
+    pub(super) fn refuses_login(&self) -> bool {
+        matches!(Operation::Read.known_error(BucketKind::S3, "", self), Some(BucketError::WrongLogin(_)))
     }
 }
 

@@ -16,6 +16,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -29,6 +30,8 @@ use proto::bucket::layout::{OWNER, Owner};
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
+use crate::pace::Pause;
+use crate::pacer::Pacer;
 pub use error::BucketError;
 use error::Operation;
 pub(crate) use error::role_failure;
@@ -37,6 +40,8 @@ pub(crate) use store::aws_role;
 pub use store::{BucketAddress, BucketLogin};
 pub use upload::ObjectWriter;
 
+/// Longest time for which a request waits because the server asks for that.
+const PATIENCE: Duration = Duration::from_secs(30);
 /// Bytes that one request reads. After a broken connection, only these are read again.
 const RANGE_SIZE: u64 = 8 << 20;
 /// Ranges of one object that are read at the same time.
@@ -55,6 +60,7 @@ pub struct Bucket {
     max_parts: u64,
     /// Whether S3 has left a delete marker at a deletion of this client.
     has_delete_markers: Arc<AtomicBool>,
+    pacer: Pacer,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,8 +77,21 @@ impl Bucket {
     pub fn new(client: &Client, address: &BucketAddress, login: BucketLogin) -> Result<Self, BucketError> {
         let memory = Arc::new(Semaphore::new(upload::MAX_MEMORY_MIB as usize));
         let (max_parts, has_delete_markers) = (upload::max_parts(address.server()), Arc::default());
-        let store = store::build(client, address, login, Arc::clone(&has_delete_markers))?;
-        Ok(Self { store, url: address.url().clone(), memory, max_parts, has_delete_markers })
+        let client = client.for_essential_server(address.server().authority(), PATIENCE);
+        let store = store::build(&client, address, login, Arc::clone(&has_delete_markers))?;
+        Ok(Self {
+            store,
+            url: address.url().clone(),
+            memory,
+            max_parts,
+            has_delete_markers,
+            pacer: client.pacer().clone(),
+        })
+    }
+
+    /// Returns the reason while the server has asked this node to wait.
+    pub fn slow_down(&self) -> Option<Pause> {
+        self.pacer.asked_pause()
     }
 
     pub fn url(&self) -> &BucketUrl {

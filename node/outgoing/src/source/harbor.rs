@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::{PartialList, SourceClient, SourceImage, encoded, last_pull, namespaces};
+use crate::fault::{Fault, ServerError as _};
 use crate::remote::{RemoteError, is_schema_1};
 
 /// `service` in the challenge of Harbor's registry.
@@ -196,7 +197,7 @@ impl SourceClient {
             && self
                 .api_get::<Value>(&format!("{API}/users/current"))
                 .await
-                .is_err_and(|error| error.is_wrong_login())
+                .is_err_and(|error| error.fault() == Fault::LoginRefused)
     }
 
     pub(super) async fn harbor_images(&self, name: &RepositoryName) -> Result<Vec<SourceImage>, RemoteError> {

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{CATALOG_SCOPE, SourceClient, SourceImage, append, last_pull};
+use crate::fault::ServerError as _;
 use crate::pages::{ENDLESS, MAX_PAGES, read_json};
 use crate::remote::{RegistryAction, RemoteError};
 
@@ -41,10 +42,7 @@ impl SourceClient {
         match async { read_json::<Value>(request.await?.0).await }.await {
             Ok(response) => Ok(response["data"].get("ImageList").is_some()),
             // After a passing failure, images would be imported without their times.
-            Err(
-                error
-                @ (RemoteError::Unavailable(_) | RemoteError::RateLimited(_) | RemoteError::Outgoing(_)),
-            ) => Err(error),
+            Err(error) if error.fault().is_passing() => Err(error),
             Err(_) => Ok(false),
         }
     }

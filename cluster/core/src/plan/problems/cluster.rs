@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::facts::{
-    ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
-};
+use super::facts::{ClusterFacts, FailedJob, ObservedNode, ScheduledBackups};
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::record::NodeKind;
 
@@ -22,11 +20,7 @@ pub(super) fn cluster_problems(facts: &ClusterFacts) -> Vec<Problem> {
         old_backup(facts),
         paused_by_restore(&facts.paused_by_restore),
     ];
-    let exports = facts.incomplete_exports.iter().map(incomplete_export);
-    let replications =
-        facts.incomplete_replications.iter().filter_map(|one| incomplete_replication(one, facts.now_ms));
-    let exports = exports.chain(replications).chain(facts.incomplete_imports.iter().map(incomplete_import));
-    problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).chain(exports).collect()
+    problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).collect()
 }
 
 fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
@@ -167,33 +161,6 @@ fn failed_job(job: &FailedJob) -> Problem {
     }
 }
 
-fn incomplete_export(export: &IncompleteExport) -> Problem {
-    let IncompleteExport { name, job, changes, since_ms, reason } = export;
-    Problem {
-        kind: ProblemKind::IncompleteExport,
-        subject: Some(job.clone()),
-        since_ms: Some(*since_ms),
-        summary: format!(
-            "changes that the export {name} could not send: {changes}, the last one in {reason}"
-        ),
-        effect: "The other registry lacks images, or still has deleted ones.".to_owned(),
-        remedy: format!("`shoal export dead {name}` lists them. Fix the cause, then send all images again:"),
-        command: format!("shoal job run '{job}'"),
-    }
-}
-
-fn incomplete_import(IncompleteImport { name, registry, refused }: &IncompleteImport) -> Problem {
-    Problem {
-        kind: ProblemKind::IncompleteImport,
-        subject: Some(format!("import/{registry}/{name}")),
-        since_ms: None,
-        summary: format!("images or repositories that the import {name} could not copy: {refused}"),
-        effect: "This registry lacks them, or has older ones.".to_owned(),
-        remedy: "Each pass tries them again. Fix the causes, which this lists:".to_owned(),
-        command: format!("shoal import dead {name} --registry {registry}"),
-    }
-}
-
 fn paused_by_restore(jobs: &[String]) -> Option<Problem> {
     const MAX_NAMED: usize = 5;
     let (named, others) = jobs.split_at(jobs.len().min(MAX_NAMED));
@@ -206,21 +173,6 @@ fn paused_by_restore(jobs: &[String]) -> Option<Problem> {
         effect: "They send, copy and delete nothing.".to_owned(),
         remedy: "In a rehearsal, leave it so. If this cluster replaces the old one:".to_owned(),
         command: "shoal backup resume".to_owned(),
-    })
-}
-
-fn incomplete_replication(replication: &IncompleteExport, now_ms: u64) -> Option<Problem> {
-    /// Age of the oldest waiting image from which the first retries have failed, too.
-    const MIN_AGE_MS: u64 = 30_000;
-    let IncompleteExport { name, job, changes, since_ms, reason } = replication;
-    (now_ms.saturating_sub(*since_ms) >= MIN_AGE_MS).then(|| Problem {
-        kind: ProblemKind::IncompleteReplication,
-        subject: Some(job.clone()),
-        since_ms: Some(*since_ms),
-        summary: format!("cached images that cannot be replicated to {name}: {changes}, the last one in {reason}"),
-        effect: "The other region lacks these images.".to_owned(),
-        remedy: "The cluster tries again by itself. `shoal cache test` shows whether upstream responds. To try now:".to_owned(),
-        command: format!("shoal job run '{job}'"),
     })
 }
 

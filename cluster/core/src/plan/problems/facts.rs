@@ -31,10 +31,8 @@ pub struct ClusterFacts {
     pub wanted_copies: u32,
     pub blobs: IncompleteBlobs,
     pub failed_jobs: Vec<FailedJob>,
-    pub incomplete_exports: Vec<IncompleteExport>,
-    /// Replications that have set images aside. Their names are those of their destinations.
-    pub incomplete_replications: Vec<IncompleteExport>,
-    pub incomplete_imports: Vec<IncompleteImport>,
+    pub set_aside: Vec<super::SetAside>,
+    pub incomplete_imports: Vec<super::IncompleteImport>,
     pub stopped_caches: Vec<super::StoppedCache>,
     /// Names of the jobs that have waited since the cluster was restored.
     pub paused_by_restore: Vec<String>,
@@ -65,28 +63,6 @@ pub struct ObservedNode {
     /// Size of the volume with its blobs. 0: unknown.
     pub capacity_bytes: u64,
     pub report: NodeReport,
-}
-
-/// Export that has set changes aside, because its target did not take them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IncompleteExport {
-    pub name: String,
-    /// Name of its job.
-    pub job: String,
-    pub changes: usize,
-    /// Time of the oldest of these changes.
-    pub since_ms: u64,
-    /// Repository and error of the last attempt.
-    pub reason: String,
-}
-
-/// Import whose last pass could not copy everything.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IncompleteImport {
-    pub name: String,
-    pub registry: String,
-    /// Number of images and repositories.
-    pub refused: u64,
 }
 
 /// Job whose last run failed.

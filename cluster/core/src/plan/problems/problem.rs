@@ -33,10 +33,12 @@ pub enum ProblemKind {
     PausedByRestore,
     BucketReadOnly,
     OldBackup,
+    LoginRefused,
     FailedJob,
     IncompleteExport,
     IncompleteImport,
     IncompleteReplication,
+    IncompleteJob,
     CacheDeletionsStopped,
     CacheFull,
     CoolDownStuck,
@@ -51,7 +53,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 42] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -77,10 +79,12 @@ impl ProblemKind {
         Self::PausedByRestore,
         Self::BucketReadOnly,
         Self::OldBackup,
+        Self::LoginRefused,
         Self::FailedJob,
         Self::IncompleteExport,
         Self::IncompleteImport,
         Self::IncompleteReplication,
+        Self::IncompleteJob,
         Self::CacheDeletionsStopped,
         Self::CacheFull,
         Self::CoolDownStuck,
@@ -136,6 +140,8 @@ impl ProblemKind {
             Self::BucketFails => "bucket-fails",
             Self::BucketReadOnly => "bucket-read-only",
             Self::OldBackup => "old-backup",
+            Self::LoginRefused => "login-refused",
+            Self::IncompleteJob => "incomplete-job",
             Self::FailedJob => "failed-job",
             Self::IncompleteExport => "incomplete-export",
             Self::IncompleteImport => "incomplete-import",

@@ -18,6 +18,7 @@ use cluster_core::majority_time::MAX_DIFFERENCE_MS;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
+use outgoing::ServerError as _;
 use proto::admin::providers::{ProviderInfo, ProviderRef, ProviderSettings, Providers};
 use proto::identity::{AccountId, RegistryId};
 use proto::oidc::ProviderName;
@@ -58,7 +59,7 @@ impl From<KeyReadError> for Error {
         match error {
             KeyReadError::Read(error) => error.into(),
             KeyReadError::Propose(error) => error.into(),
-            KeyReadError::Issuer(error) if !error.is_outage() => Self::invalid(error),
+            KeyReadError::Issuer(error) if !error.fault().is_passing() => Self::invalid(error),
             error => Self::conflict(error),
         }
     }

@@ -68,7 +68,8 @@ pub(super) async fn resolve(
         }
         Some(keys) => (None, keys),
         None => {
-            let found = keys(control).client_trusting(ca_certificates.as_deref())?.discover(&issuer).await;
+            let found =
+                keys(control).client_trusting(&issuer, ca_certificates.as_deref())?.discover(&issuer).await;
             found.map(|(endpoints, keys)| (Some(endpoints), keys)).map_err(KeyReadError::from)?
         }
     };

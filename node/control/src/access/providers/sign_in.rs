@@ -10,7 +10,7 @@ use auth::provider_keys::{KeyReadError, SignatureError};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use macros::boxed;
-use outgoing::{CodeExchange, IssuerError, Url};
+use outgoing::{CodeExchange, IssuerError, ServerError as _, Url};
 use proto::admin::providers::{SignInOption, SignInOptions};
 use proto::identity::AccountId;
 use proto::oidc::ProviderName;
@@ -62,7 +62,7 @@ impl From<IssuerError> for SignInError {
             IssuerError::CodeRefused => {
                 Self::StartAgain("the provider refused the code, which may have been used already")
             }
-            error if error.is_outage() => Self::Unreachable(error.to_string()),
+            error if error.fault().is_passing() => Self::Unreachable(error.to_string()),
             error => Self::FailedCheck(error.to_string()),
         }
     }

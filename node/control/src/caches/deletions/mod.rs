@@ -108,7 +108,8 @@ async fn run_pass(upstreams: &Upstreams, cache: &CacheId, progress: &mut Progres
             Ok(is_admitted) => is_over_limit |= !is_admitted,
             Err(error) => {
                 unchecked.extend(
-                    (error.is_outage() || matches!(error, UpstreamError::Registry(_))).then_some(name),
+                    (error.fault().is_outage() || matches!(error, UpstreamError::Registry(_)))
+                        .then_some(name),
                 );
                 failures = (failures.0 + 1, Some(error));
             }

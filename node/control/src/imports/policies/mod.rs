@@ -124,18 +124,18 @@ async fn read_source(
     match client.kind() {
         SourceKind::Harbor => return read_harbor(source, &names, translation).await,
         SourceKind::Ecr => {
-            let listed = source.request(|| client.ecr_repositories()).await;
+            let listed = source.request(None, || client.ecr_repositories()).await;
             for repository in
                 or_skip(source, "settings of repositories", listed, translation).await?.unwrap_or_default()
             {
                 let name = repository.name.clone();
                 if is_selected(&name) {
-                    let read = source.request(|| client.ecr_lifecycle_policy(&name)).await;
+                    let read = source.request(None, || client.ecr_lifecycle_policy(&name)).await;
                     let lifecycle_policy =
                         or_skip(source, &format!("lifecycle policy of {name}"), read, translation)
                             .await?
                             .flatten();
-                    let read = source.request(|| client.ecr_repository_policy(&name)).await;
+                    let read = source.request(None, || client.ecr_repository_policy(&name)).await;
                     let policy =
                         or_skip(source, &format!("policy of {name}"), read, translation).await?.flatten();
                     let (found, reader) = (
@@ -153,7 +153,7 @@ async fn read_source(
         }
         SourceKind::GitLab => {
             let projects =
-                source.request(|| client.gitlab_projects(&settings.selection.repositories)).await?;
+                source.request(None, || client.gitlab_projects(&settings.selection.repositories)).await?;
             for list in projects.closed {
                 for name in names.iter().filter(|name| format!("{name}/").starts_with(&list.prefix)) {
                     translation.add_retention(&settings.with_prefix(name), Err(list.error.to_string()));
@@ -179,7 +179,7 @@ async fn read_harbor(
 ) -> ImportResult<Vec<Robot>> {
     let Source { client, settings, .. } = source;
     let mut robots = Vec::new();
-    let listed = source.request(|| client.harbor_projects(&settings.selection.repositories)).await;
+    let listed = source.request(None, || client.harbor_projects(&settings.selection.repositories)).await;
     let mut projects =
         or_skip(source, "settings of projects", listed, translation).await?.unwrap_or_default();
     projects.retain(|project| {
@@ -189,7 +189,7 @@ async fn read_harbor(
     });
     for project in projects.iter().map(Some).chain([None]) {
         let item = project.map_or("system", |project| &project.name);
-        let listed = source.request(|| client.harbor_robots(project)).await;
+        let listed = source.request(None, || client.harbor_robots(project)).await;
         robots.extend(
             or_skip(source, &format!("robots of {item}"), listed, translation).await?.unwrap_or_default(),
         );
@@ -207,20 +207,20 @@ async fn read_project(
     translation: &mut Translation,
 ) -> ImportResult<harbor::ProjectSettings> {
     let (client, item) = (&source.client, |part: &str| format!("{part} of {}", project.name));
-    let read = source.request(|| client.harbor_members(&project)).await;
+    let read = source.request(None, || client.harbor_members(&project)).await;
     let members = or_skip(source, &item("members"), read, translation).await?.unwrap_or_default();
-    let read = source.request(|| client.harbor_allowlist(&project)).await;
+    let read = source.request(None, || client.harbor_allowlist(&project)).await;
     let allowlist = or_skip(source, &item("CVE allowlist"), read, translation).await?.unwrap_or_default();
-    let read = source.request(|| client.harbor_immutability(&project)).await;
+    let read = source.request(None, || client.harbor_immutability(&project)).await;
     let immutability = or_skip(source, &item("immutable tags and retention"), read, translation).await?;
     let (mut retention, mut proxied) = (None, None);
     // Harbor's retention spares immutable tags, so its translation would delete more without them.
     if immutability.is_some() {
-        let read = source.request(|| client.harbor_retention(&project)).await;
+        let read = source.request(None, || client.harbor_retention(&project)).await;
         retention = or_skip(source, &item("retention"), read, translation).await?.flatten();
     }
     if let Some(id) = project.proxied_registry() {
-        let read = source.request(|| client.harbor_proxied(id)).await;
+        let read = source.request(None, || client.harbor_proxied(id)).await;
         proxied = or_skip(source, &item("cached registry"), read, translation).await?;
     }
     let immutability = immutability.unwrap_or_default();
@@ -236,8 +236,8 @@ async fn or_skip<T>(
 ) -> ImportResult<Option<T>> {
     let reason = match read {
         Ok(value) => return Ok(Some(value)),
-        Err(error) if error.is_missing() => "the source does not show it".to_owned(),
-        Err(error) => source.failure(item.to_owned(), error).await?.remark.reason,
+        Err(error) if error.fault().is_missing() => "the source does not show it".to_owned(),
+        Err(error) => source.failure(item.to_owned(), error)?.remark.reason,
     };
     translation.skip(item, reason);
     Ok(None)

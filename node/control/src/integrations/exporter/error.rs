@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use outgoing::{RegistryClient, RemoteError};
+use outgoing::{Fault, OutgoingError, RegistryClient, RemoteError, ServerError};
 use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
 use proto::name::{RepositoryName, Tag};
@@ -10,33 +10,19 @@ use store::RegistryError;
 use store::outbound::OutboundError;
 use upstream::UpstreamError;
 
+use crate::dead_letter::Retry;
 use crate::job_run::error::JobError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExportError {
-    /// The registry will never accept this image.
-    #[error("{host} refuses the image")]
-    ImageRefused {
+    #[error("{}", describe(host, source))]
+    Remote {
         host: String,
         #[source]
         source: RemoteError,
     },
     #[error("{host} has no repository {name}, and creates none for a push: create it there")]
     NoRepository { host: String, name: RepositoryName },
-    /// The registry works, and may accept this image later.
-    #[error("{host} fails at this image")]
-    ImageFailed {
-        host: String,
-        #[source]
-        source: RemoteError,
-    },
-    /// The registry accepts no image at the moment.
-    #[error("cannot send images to {host}")]
-    RegistryUnavailable {
-        host: String,
-        #[source]
-        source: RemoteError,
-    },
     /// Everything else that belongs to the image was sent.
     #[error(
         "{host} has other signatures or documents under the tag {tag}: delete that tag there, then export again"
@@ -76,40 +62,44 @@ impl From<ExportError> for JobError {
     }
 }
 
-impl ExportError {
-    pub(super) fn of(remote: &RegistryClient, source: RemoteError) -> Self {
-        let host = remote.host();
-        match source {
-            RemoteError::Refused(..) | RemoteError::InvalidResponse(_) | RemoteError::NotFound => {
-                Self::ImageRefused { host, source }
-            }
-            source => Self::RegistryUnavailable { host, source },
+fn describe(host: &str, error: &RemoteError) -> String {
+    match Retry::after(error.fault()) {
+        None => format!("cannot send images to {host}"),
+        Some(Retry::Soon) => format!("{host} fails at this image"),
+        Some(_) => format!("{host} refuses the image"),
+    }
+}
+
+impl From<OutgoingError> for ExportError {
+    fn from(error: OutgoingError) -> Self {
+        Self::Remote { host: "the target".to_owned(), source: error.into() }
+    }
+}
+
+impl ServerError for ExportError {
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Remote { source, .. } => source.fault(),
+            Self::NoRepository { .. } => Fault::Missing,
+            Self::TagInUse { .. } | Self::SubjectRemains { .. } => Fault::Refused,
+            _ => Fault::Local,
         }
     }
+}
 
-    /// Whether the next images would fail too.
-    pub(crate) fn concerns_all_images(&self) -> bool {
-        matches!(self, Self::RegistryUnavailable { .. } | Self::Outbound(_))
+impl ExportError {
+    pub(super) fn of(remote: &RegistryClient, source: RemoteError) -> Self {
+        Self::Remote { host: remote.host(), source }
     }
 
-    /// Such an error is final, so that it never holds up other images, but it ends with the recall.
-    pub(crate) fn is_recall(&self) -> bool {
-        matches!(self, Self::Recalled(_))
-    }
-
-    /// Whether a retry would fail again. The error concerns only this image, so the next images can be sent.
-    pub(crate) fn is_final(&self) -> bool {
-        matches!(
-            self,
-            Self::ImageRefused { .. }
-                | Self::NoRepository { .. }
-                | Self::TagInUse { .. }
-                | Self::SubjectRemains { .. }
-                | Self::TooMany(_)
-                | Self::LayerLost(_)
-                | Self::Recalled(_)
-                | Self::Cycle
-                | Self::InvalidName
-        )
+    /// Returns when the image is tried again. `None`: the next images would fail too.
+    pub(crate) fn retry(&self) -> Option<Retry> {
+        match self {
+            Self::Recalled(_) | Self::Upstream(_) | Self::LayerUnreadable { .. } | Self::Registry(_) => {
+                Some(Retry::Soon)
+            }
+            Self::TooMany(_) | Self::LayerLost(_) | Self::Cycle | Self::InvalidName => Some(Retry::Rarely),
+            error => Retry::after(error.fault()),
+        }
     }
 }

@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use advisories::ImportError;
 use blobs::{BlobError, BlobStore};
-use outgoing::header::{self, HeaderMap, HeaderValue};
 use outgoing::{Client, HttpResponse, Method, OutgoingError, StatusCode, Url};
+use outgoing::{
+    Fault, ServerError,
+    header::{self, HeaderMap, HeaderValue},
+};
 use proto::advisory_source::MAX_DOWNLOAD_SIZE;
 use runtime::telemetry::log::error_chain;
 use tokio::runtime::Handle;
@@ -27,12 +30,10 @@ const MAX_VALIDATOR_LENGTH: usize = 200;
 pub(super) enum FileError {
     #[error("the server does not have this file (404): check the address")]
     Missing,
-    #[error("the server limits requests (429)")]
-    TooManyRequests(Option<Duration>),
     #[error("the server answers {0}")]
-    Status(StatusCode),
+    Status(StatusCode, Fault),
     #[error("{0}")]
-    Unreachable(String),
+    Unreachable(String, Fault),
     #[error("the download was cut off")]
     Cut(#[source] OutgoingError),
     #[error("the file is larger than {0} bytes")]
@@ -45,6 +46,26 @@ pub(super) enum FileError {
     Write(#[from] io::Error),
     #[error(transparent)]
     Import(#[from] ImportError),
+}
+
+impl From<OutgoingError> for FileError {
+    fn from(error: OutgoingError) -> Self {
+        Self::Unreachable(error_chain(&error), error.fault())
+    }
+}
+
+impl ServerError for FileError {
+    fn fault(&self) -> Fault {
+        match self {
+            Self::Missing => Fault::Missing,
+            // These requests have no login.
+            Self::Status(_, Fault::LoginRefused) => Fault::Forbidden,
+            Self::Status(_, fault) | Self::Unreachable(_, fault) => *fault,
+            Self::Cut(_) => Fault::Failed,
+            Self::TooLarge(_) | Self::Import(_) => Fault::Unusable,
+            Self::Stopped | Self::NoSpace(_) | Self::Write(_) => Fault::Local,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -139,8 +160,20 @@ impl Downloader {
         extent: Extent,
     ) -> Result<Option<Download>, FileError> {
         let url: Url = url.parse().map_err(|_| FileError::Missing)?;
-        let response = self.client.send(Method::GET, &url, request_headers(known, extent)).await;
-        let advice = |error| FileError::Unreachable(connection_advice(url.authority(), &error));
+        let client = self.client.for_server(&url, []).patient();
+        client.pacer().ask(url.path(), self.request(&client, &url, known, extent)).await
+    }
+
+    async fn request(
+        &mut self,
+        client: &Client,
+        url: &Url,
+        known: Option<&Validator>,
+        extent: Extent,
+    ) -> Result<Option<Download>, FileError> {
+        let response = client.send(Method::GET, url, request_headers(known, extent)).await;
+        let advice =
+            |error| FileError::Unreachable(connection_advice(url.authority(), &error), error.fault());
         let mut response = response.map_err(advice)?;
         let size = match (response.status(), extent) {
             (StatusCode::OK, _) => response.header(header::CONTENT_LENGTH),
@@ -150,10 +183,9 @@ impl Downloader {
             (StatusCode::RANGE_NOT_SATISFIABLE, _) => return Err(ImportError::Empty.into()),
             (StatusCode::NOT_MODIFIED, _) if known.is_some() => return Ok(None),
             (StatusCode::NOT_FOUND, _) => return Err(FileError::Missing),
-            (StatusCode::TOO_MANY_REQUESTS, _) => {
-                return Err(FileError::TooManyRequests(response.retry_after()));
+            (status, _) => {
+                return Err(FileError::Status(status, response.fault().unwrap_or(Fault::Unusable)));
             }
-            (status, _) => return Err(FileError::Status(status)),
         };
         let size: Option<u64> = size.and_then(|size| size.parse().ok());
         let mut file = self.temporary_file()?;

@@ -14,11 +14,12 @@ use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use gates::Gates;
 use gates::scan::advisory_store::{advisories, advisories_digest, import_advisories};
+use outgoing::ServerError as _;
 use proto::advisory_source::Feed;
 use store::{RegistryError, Store};
 use tokio_util::sync::CancellationToken;
 
-use super::download::{Downloader, FileError};
+use super::download::Downloader;
 use super::needs;
 use super::stored::{OSV, SeenFiles, SourceState, StoredUpdates, UpdatePlan};
 use super::updater::Updater;
@@ -90,7 +91,7 @@ async fn update(
 ) -> Result<Option<File>, JobError> {
     let stop = CancellationToken::new();
     let _stops_threads = stop.clone().drop_guard();
-    let (client, blobs) = (store.outbound().client()?.clone(), store.blobs().clone());
+    let (client, blobs) = (store.outbound().client()?.clone().with_new_pacers(), store.blobs().clone());
     let mut import = Import::new(&blobs.scratch_directory());
     let import =
         blocking(move || data.map_or(Ok(()), |data| import.add_data_set(&data)).map(|()| import)).await??;
@@ -151,7 +152,7 @@ fn update_source(updater: &mut Updater, name: &str, state: &mut SourceState) {
                 reason,
                 "source of advisories not updated: its earlier data stays in use"
             );
-            let delay = if let FileError::TooManyRequests(delay) = error.error { delay } else { None };
+            let delay = error.error.fault().retry_after();
             state.fail(reason, updater.now_ms + duration_ms, delay.map_or(0, to_ms));
         }
     }

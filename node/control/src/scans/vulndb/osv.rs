@@ -27,9 +27,9 @@ enum Archive {
 /// Returns `None` for a file that a mirror may lack. Buckets answer 403 for those.
 fn optional<T>(result: Result<T, SourceError>) -> Result<Option<T>, SourceError> {
     match result {
-        Err(SourceError { error: FileError::Missing | FileError::Status(StatusCode::FORBIDDEN), .. }) => {
-            Ok(None)
-        }
+        Err(SourceError {
+            error: FileError::Missing | FileError::Status(StatusCode::FORBIDDEN, _), ..
+        }) => Ok(None),
         result => result.map(Some),
     }
 }

@@ -9,9 +9,9 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cluster_core::access::{Permission, Resource};
 use gates::gate::GateDecision;
-use outgoing::{OutgoingError, RemoteError};
+use outgoing::{Fault, RemoteError};
 use proto::name::RepositoryName;
-use upstream::{Pause, PauseReason, UpstreamError};
+use upstream::UpstreamError;
 
 use super::error::{Code, OciError};
 use super::reply;
@@ -70,7 +70,7 @@ fn rate_limited(left: Duration) -> OciError {
 pub(super) fn client_error(error: &Arc<UpstreamError>) -> OciError {
     let response = convert_error(error);
     // An outage is logged once, not for every request.
-    if error.is_outage() {
+    if error.fault().is_outage() {
         return response.routine();
     }
     tracing::info!(reason = %runtime::telemetry::log::error_chain(error), "cannot fetch from upstream");
@@ -80,42 +80,27 @@ pub(super) fn client_error(error: &Arc<UpstreamError>) -> OciError {
 fn convert_error(error: &UpstreamError) -> OciError {
     let gateway =
         |message: &'static str| OciError::new(Code::Unavailable, message).status(StatusCode::BAD_GATEWAY);
-    if let Some(left) = error.retry_after() {
+    if let Some(left) = error.fault().retry_after() {
         return rate_limited(left);
     }
     if let Some(message) = error.refusal() {
         return OciError::new(Code::Denied, message);
     }
-    match error {
-        error if error.is_missing() => OciError::no_such_manifest(),
-        UpstreamError::Remote {
-            source: RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::NoRole(_),
-            ..
-        }
-        | UpstreamError::Paused { pause: Pause { reason: PauseReason::WrongLogin, .. }, .. }
-        | UpstreamError::Outbound(_) => gateway(
+    match (error.fault(), error) {
+        (Fault::Missing | Fault::Hidden, _) => OciError::no_such_manifest(),
+        (Fault::Forbidden | Fault::LoginRefused, _) | (_, UpstreamError::Outbound(_)) => gateway(
             "the upstream registry denied access: check the credential of the pull-through cache rule or import",
         ),
-        UpstreamError::Remote {
-            source: RemoteError::InvalidResponse(_) | RemoteError::Outgoing(OutgoingError::TooLarge(_)),
-            ..
-        }
-        | UpstreamError::Refused(_) => gateway("the upstream registry sent content that cannot be stored"),
-        UpstreamError::Remote { source: RemoteError::OwnCluster, .. } => {
+        (Fault::Unusable, _) => gateway("the upstream registry sent content that cannot be stored"),
+        (_, UpstreamError::Remote { source: RemoteError::OwnCluster, .. }) => {
             gateway("the source of the import is this registry itself: see `shoal import list`")
         }
-        UpstreamError::Remote { source: RemoteError::Refused(_, reason), .. } => {
+        (_, UpstreamError::Remote { source: RemoteError::Refused(_, reason), .. }) => {
             OciError::new(Code::Unavailable, format!("the upstream registry refuses the request{reason}"))
                 .status(StatusCode::BAD_GATEWAY)
         }
-        UpstreamError::Remote { .. } | UpstreamError::Paused { .. } => {
-            gateway("the upstream registry does not respond")
-        }
-        UpstreamError::Registry(_)
-        | UpstreamError::TooManyTags(_)
-        | UpstreamError::CoolingDown { .. }
-        | UpstreamError::MissingLayer { .. }
-        | UpstreamError::Contended
-        | UpstreamError::Stopping => OciError::unavailable("the image could not be stored: try again"),
+        (Fault::Failed, _) => gateway("the upstream registry fails at this image"),
+        (Fault::Local, _) => OciError::unavailable("the image could not be stored: try again"),
+        _ => gateway("the upstream registry does not respond"),
     }
 }
