@@ -329,6 +329,10 @@ fn print_address(config: &Config, address: SocketAddr, certificate: Option<&Node
 }
 
 #[cfg(test)]
+#[path = "answers_test.rs"]
+mod answers;
+
+#[cfg(test)]
 #[path = "one_node_test.rs"]
 mod one_node;
 

@@ -15,7 +15,6 @@ enum Advice {
 
 const SYSTEMCTL: Advice = NotApplied("the command is systemctl");
 const LISTS_EDGES: Advice = NotApplied("the command only lists the edges; the remedy is work at their sites");
-const NO_TEST_YET: Advice = NotApplied("there is no test yet");
 
 /// In the order of [`ProblemKind::ALL`].
 const ADVICE: &[(ProblemKind, Advice)] = &[
@@ -46,10 +45,20 @@ const ADVICE: &[(ProblemKind, Advice)] = &[
     (BucketReadOnly, AppliedBy("images_users_and_access_keys_survive_the_loss_of_all_disks")),
     // For the backups in the home of blobs, the command only shows the bucket.
     (OldBackup, AppliedBy("an_overdue_backup_is_a_problem_until_there_is_one")),
+    (
+        LoginRefused,
+        AppliedBy(
+            "a_token_that_a_token_server_refuses_is_not_sent_again_and_is_a_problem_until_it_is_replaced",
+        ),
+    ),
     (FailedJob, AppliedBy("a_failed_job_is_a_problem_until_it_succeeds")),
-    (IncompleteExport, NO_TEST_YET),
-    (IncompleteImport, NO_TEST_YET),
-    (IncompleteReplication, NO_TEST_YET),
+    (IncompleteExport, AppliedBy("older_images_that_cannot_be_exported_are_listed")),
+    (IncompleteImport, AppliedBy("a_mirrored_tag_waits_for_a_denied_platform")),
+    (
+        IncompleteReplication,
+        AppliedBy("a_replica_and_a_signature_that_quotas_refuse_come_when_there_is_room"),
+    ),
+    (IncompleteJob, AppliedBy("only_the_events_of_its_repository_wait_behind_one_that_fails")),
     (CacheDeletionsStopped, AppliedBy("a_cache_stops_after_a_hundred_deletions_until_an_operator_confirms")),
     (CacheFull, AppliedBy("an_eviction_deletes_no_exported_copy_and_a_cache_without_room_is_a_problem")),
     (

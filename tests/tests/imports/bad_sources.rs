@@ -136,7 +136,10 @@ fn a_mirrored_tag_waits_for_a_denied_platform() {
     });
     refused(&node, "import run old");
     assert_eq!(["v1", "v2"].map(|tag| digest_at(&node, "app", tag)), [Ok(working.digest), Err(404)]);
+    let problem = tests::advice::wait_for_problem(&node, "incomplete-import");
+    assert_has(&problem["summary"].to_string(), &["such as app@sha256:"]);
     source.stop_intercepting();
+    tests::advice::follow_advice(&node, "incomplete-import");
     run(&node, "import finish old");
 }
 

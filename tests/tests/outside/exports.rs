@@ -329,4 +329,6 @@ fn older_images_that_cannot_be_exported_are_listed() {
         assert_eq!(refused.lines().count(), 2, "a title and one image: {refused}");
         assert!(refused.contains("team/app"), "{refused}");
     }
+    run(&["export", "set", "lan", &format!("http://{}", outside.host()), "--prefix", "copy"]);
+    tests::advice::follow_advice(ground.node(), "incomplete-export");
 }

@@ -9,6 +9,7 @@ mod liars;
 mod ordinary;
 mod recalls;
 mod retention;
+mod set_aside;
 mod through;
 mod unusual;
 mod waiting;

@@ -266,7 +266,7 @@ fn referrers_outlive_their_registry_and_an_outage_is_logged_once() {
         root.get("/v2/lan/other/manifests/v1").send().assert_error(502, "UNAVAILABLE");
     }
     let lines = |words: &str| ground.node().log().lines().filter(|line| line.contains(words)).count();
-    assert_eq!(lines("an upstream registry does not respond"), 1, "one line for an outage");
+    assert_eq!(lines("requests to another server fail"), 1, "one line for an outage");
     assert_eq!(lines("cannot fetch from upstream"), 0);
     upstream.restart();
     wait_until("the end of the outage to be logged", CLUSTER_TIMEOUT, || {

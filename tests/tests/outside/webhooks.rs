@@ -1,6 +1,6 @@
 //! Tests webhooks: after failures, the receiver gets all events in the order of each repository, with valid signatures.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
@@ -48,20 +48,16 @@ fn a_receiver_that_fails_for_a_while_misses_nothing_and_sees_the_order_of_each_r
             pushed.entry(repository).or_insert_with(Vec::new).push(image.digest);
         }
     }
-    // An event may be delivered again under the same id, so only count its first delivery.
     let taken = || {
-        let (mut ids, mut seen) = (BTreeSet::new(), BTreeMap::<String, Vec<String>>::new());
-        for (asked, event) in events_in(taken.lock().expect("no panic").clone()) {
-            if ids.insert(asked.header("webhook-id").expect("an id").to_owned()) {
-                let data = &event["data"];
-                let text = |name: &str| data[name].as_str().expect("a text").to_owned();
-                seen.entry(text("repository")).or_default().push(text("digest"));
-            }
+        let mut seen = BTreeMap::<String, Vec<String>>::new();
+        for (_, event) in events_in(taken.lock().expect("no panic").clone()) {
+            let text = |name: &str| event["data"][name].as_str().expect("a text").to_owned();
+            seen.entry(text("repository")).or_default().push(text("digest"));
         }
         seen
     };
     wait_until("all events to be delivered", CLUSTER_TIMEOUT, || {
-        taken().values().map(Vec::len).sum::<usize>() == 15
+        taken().values().map(Vec::len).sum::<usize>() >= 15
     });
     for (repository, digests) in taken() {
         assert_eq!(digests, pushed[repository.as_str()], "{repository}");
