@@ -11,11 +11,12 @@ use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
 
 use crate::challenge::{Challenge, LoginMethod, token_scopes};
-use crate::client::{Client, HttpResponse};
+use crate::client::Client;
 use crate::login::Login;
 use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, check_status, scope, with_authorization,
 };
+use crate::response::HttpResponse;
 
 /// Maximum size of a token server's response, in bytes.
 const MAX_TOKEN_RESPONSE_SIZE: usize = 64 << 10;

@@ -17,13 +17,14 @@ use rustls::pki_types::pem::PemObject as _;
 use tokio::time::Instant;
 use trust::Trusted;
 
+use crate::error::{MAX_REDIRECTS, OutgoingError};
 use crate::fault::Fault;
 use crate::networks::AllowedNetworks;
 use crate::pace::{Delays, Pause};
 use crate::pacer::{JOB_PATIENCE, Pacer, Pacers};
-use crate::proxies::{Proxies, ProxyError};
+use crate::proxies::Proxies;
 use crate::resolver::{PRIVATE_NETWORK, Resolver, allowed_addresses};
-pub use crate::response::HttpResponse;
+use crate::response::HttpResponse;
 use crate::tag_locks::TagLocks;
 
 /// Time limit for connecting, including the TLS handshake.
@@ -36,42 +37,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// The time limit of an upload grows by one second for this many bytes.
 const MIN_UPLOAD_RATE: u64 = 64 << 10;
-/// Maximum number of redirects that one request follows.
-const MAX_REDIRECTS: usize = 5;
-
-/// Reason why a request failed or its response is incomplete.
-#[derive(Debug, thiserror::Error)]
-pub enum OutgoingError {
-    /// Address in a private network, scheme other than HTTP's, or redirect from HTTPS to HTTP.
-    #[error("cannot connect to {0}: {1}")]
-    Forbidden(String, &'static str),
-    #[error("the connection to the server failed")]
-    Unreachable(#[source] reqwest::Error),
-    #[error("the proxy that HTTPS_PROXY or HTTP_PROXY names did not connect to the server")]
-    ProxyFailed(#[source] reqwest::Error),
-    #[error(transparent)]
-    InvalidProxy(#[from] ProxyError),
-    #[error("the authority's file has no valid certificate (PEM)")]
-    NoCertificate,
-    #[error("the server redirects more than {MAX_REDIRECTS} times")]
-    TooManyRedirects,
-    /// Response body larger than the caller's limit, in bytes.
-    #[error("the response has more than {0} bytes")]
-    TooLarge(usize),
-    /// Response below 1 KiB/s, or not complete within its time limit.
-    #[error("the response is too slow")]
-    TooSlow,
-    /// No request was sent.
-    #[error(transparent)]
-    Paused(Pause),
-}
-
-impl From<reqwest::Error> for OutgoingError {
-    /// Removes the URL from the error, because it may contain a secret.
-    fn from(error: reqwest::Error) -> Self {
-        Self::Unreachable(error.without_url())
-    }
-}
 
 /// HTTP client for servers outside the cluster. Clones share connections and locks.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io;
 
-use crate::client::OutgoingError;
+use crate::error::OutgoingError;
 use crate::resolver::{PRIVATE_NETWORK, PrivateHost, UnknownHost};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,8 @@
 //! What a failed request means. Every caller decides by a [`Fault`], and none by a status of its own choice.
 
-use std::error::Error;
 use std::time::Duration;
 
 use reqwest::StatusCode;
-
-use crate::client::OutgoingError;
 
 /// Meaning of an answer that is no success. An *item* is what the request was about: a repository, an event or a file.
 ///
@@ -34,11 +31,6 @@ pub enum Fault {
     LoginRefused,
     /// Has the time to wait, if it is known.
     SlowDown(Option<Duration>),
-}
-
-/// Error of a request to another server.
-pub trait ServerError: Error + From<OutgoingError> {
-    fn fault(&self) -> Fault;
 }
 
 impl Fault {
@@ -93,17 +85,5 @@ impl Fault {
     /// Returns the time for which the server wants no request.
     pub fn retry_after(self) -> Option<Duration> {
         if let Self::SlowDown(after) = self { after } else { None }
-    }
-}
-
-impl ServerError for OutgoingError {
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Paused(pause) => pause.fault,
-            Self::TooLarge(_) => Fault::Unusable,
-            Self::InvalidProxy(_) | Self::NoCertificate => Fault::Local,
-            Self::TooManyRedirects => Fault::Failed,
-            Self::Forbidden(..) | Self::Unreachable(_) | Self::ProxyFailed(_) | Self::TooSlow => Fault::Down,
-        }
     }
 }

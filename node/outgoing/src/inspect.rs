@@ -10,12 +10,12 @@ use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 
-use crate::client::HttpResponse;
 use crate::pages::Pages;
 use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, accept_header, check_status,
     content_digest,
 };
+use crate::response::HttpResponse;
 
 const MAX_TAGS: usize = 100_000;
 /// Bytes that are kept of a name in a list of tags. Tags and digests are shorter.

@@ -14,10 +14,12 @@ use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
 
-use crate::client::{Client, HttpResponse, OutgoingError};
+use crate::client::Client;
+use crate::error::{OutgoingError, ServerError};
 use crate::failure::ConnectionFailure;
-use crate::fault::{Fault, ServerError};
+use crate::fault::Fault;
 use crate::pacer::Pacer;
+use crate::response::HttpResponse;
 
 /// Time limit of one request with its response. A client waits for it.
 const TIMEOUT: Duration = Duration::from_secs(5);

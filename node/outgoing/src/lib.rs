@@ -11,6 +11,7 @@ mod bucket;
 mod challenge;
 mod client;
 mod ecr_token;
+mod error;
 mod failure;
 mod fallback_index;
 mod fault;
@@ -37,10 +38,11 @@ mod tag_locks;
 pub use bucket::{
     Bucket, BucketAddress, BucketError, BucketFeatures, BucketLogin, ListedObject, ObjectWriter,
 };
-pub use client::{Client, HttpResponse, OutgoingError};
+pub use client::Client;
 pub use ecr_token::ecr_endpoint;
+pub use error::{OutgoingError, ServerError};
 pub use failure::ConnectionFailure;
-pub use fault::{Fault, ServerError};
+pub use fault::Fault;
 pub use inspect::PresentManifest;
 pub use issuer::{CodeExchange, IssuedTokens, IssuerClient, IssuerError};
 pub use login::{Login, MACHINE_ROLE_USER, temporary_secret};
@@ -52,3 +54,4 @@ pub use push::{BandwidthLimit, LayerSource};
 pub use reason::ServerReason;
 pub use remote::{RegistryClient, RemoteError, RemoteManifest, SCHEMA_1};
 pub use reqwest::{Method, StatusCode, Url, header};
+pub use response::HttpResponse;

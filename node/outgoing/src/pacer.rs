@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use proto::digest::Digest;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::OutgoingError;
-use crate::fault::{Fault, ServerError};
+use crate::error::{OutgoingError, ServerError};
+use crate::fault::Fault;
 use crate::pace::{Delays, Pace, Pause};
 
 /// Longest time for which a request of a job waits because the server asks for that. Then the run fails.

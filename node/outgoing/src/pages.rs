@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use reqwest::{Url, header};
 use serde::de::DeserializeOwned;
 
-use crate::client::HttpResponse;
 use crate::remote::{RESPONSE_TIMEOUT, RemoteError, check_status};
+use crate::response::HttpResponse;
 
 pub(crate) const MAX_PAGES: usize = 2000;
 /// Maximum size of a page, in bytes.

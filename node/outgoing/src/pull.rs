@@ -7,11 +7,11 @@ use proto::name::{Reference, RepositoryName};
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 
-use crate::client::HttpResponse;
 use crate::reason::ServerReason;
 use crate::remote::{
     RegistryAction, RegistryClient, RemoteError, accept_header, check_status, content_digest,
 };
+use crate::response::HttpResponse;
 
 impl RegistryClient {
     /// Returns the digest of a tag's manifest, without downloading the manifest if the registry supports that. `None`:

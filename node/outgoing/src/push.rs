@@ -14,9 +14,10 @@ use reqwest::{Body, Method, StatusCode, Url};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::client::{HttpResponse, OutgoingError};
-use crate::fault::{Fault, ServerError as _};
+use crate::error::{OutgoingError, ServerError as _};
+use crate::fault::Fault;
 use crate::remote::{RegistryAction, RegistryClient, RemoteError, check_status, scope};
+use crate::response::HttpResponse;
 
 /// Number of parts of a layer that wait in memory until they are sent.
 const MAX_WAITING_PARTS: usize = 2;

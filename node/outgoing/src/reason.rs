@@ -7,7 +7,7 @@ use std::time::Duration;
 use macros::boxed;
 use serde_json::Value;
 
-use crate::client::HttpResponse;
+use crate::response::HttpResponse;
 
 /// Characters of a reason. One of Amazon's, with two ARNs, has about 350.
 const MAX_LENGTH: usize = 400;

@@ -17,11 +17,13 @@ use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Url};
 
 use crate::challenge::LoginMethod;
-use crate::client::{Client, HttpResponse, OutgoingError};
-use crate::fault::{Fault, ServerError};
+use crate::client::Client;
+use crate::error::{OutgoingError, ServerError};
+use crate::fault::Fault;
 use crate::login::{Login, TokenCache};
 use crate::pacer::Pacer;
 use crate::reason::ServerReason;
+use crate::response::HttpResponse;
 
 /// Time limit for reading a manifest or a token.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use macros::boxed;
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Body, StatusCode, Url};
 
-use crate::client::OutgoingError;
+use crate::error::OutgoingError;
 use crate::fault::Fault;
 use crate::retry_after::parse_retry_after;
 

@@ -7,7 +7,8 @@ use proto::name::RepositoryName;
 use reqwest::header::HeaderMap;
 use reqwest::{Method, StatusCode};
 
-use crate::fault::{Fault, ServerError as _};
+use crate::error::ServerError as _;
+use crate::fault::Fault;
 use crate::remote::{RegistryClient, RemoteError, check_status, with_authorization};
 
 /// Time limit for the root after a failure, beside the waits that the registry asks for.

@@ -28,7 +28,7 @@ const ALLOWED: &[&str] = &[
     "control/src/integrations/webhook.rs",
     "control/src/nodes/warnings.rs",
     "core/src/api/oci/token.rs",
-    "outgoing/src/client.rs",
+    "outgoing/src/response.rs",
     "outgoing/src/ecr_token.rs",
     // Compares both clocks, or takes the safer of the two times.
     "control/src/access/providers/mod.rs",

@@ -349,7 +349,11 @@ fn one_refusal_pauses_briefly_and_a_silent_registry_lets_pushes_go_on() {
         root.head(format!("/v2/silent/own/manifests/{tag}")).send().assert_status(404);
     }
     let log = ground.node().log();
-    assert_eq!(log.matches("does not respond").count(), 1, "only the rate limit: no request has timed out");
+    assert_eq!(
+        log.matches("requests to another server fail").count(),
+        1,
+        "only the rate limit: no request has timed out"
+    );
 }
 
 #[test]

@@ -17,10 +17,12 @@ use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, RANGE};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Method, StatusCode, Url};
 
-use crate::client::{Client, HttpResponse, OutgoingError};
+use crate::client::Client;
+use crate::error::{OutgoingError, ServerError};
 use crate::failure::ConnectionFailure;
-use crate::fault::{Fault, ServerError};
+use crate::fault::Fault;
 use crate::pacer::with_sources;
+use crate::response::HttpResponse;
 
 /// Largest response in bytes. It holds one range of an object, or one page of a list.
 const MAX_RESPONSE_SIZE: usize = 32 << 20;

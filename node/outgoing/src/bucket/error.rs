@@ -5,7 +5,7 @@ use std::error::Error;
 use proto::bucket::BucketKind;
 
 use super::connector::{ErrorResponse, FailureCause, RequestFailure, printable};
-use crate::client::OutgoingError;
+use crate::error::OutgoingError;
 use crate::fault::Fault;
 use crate::reason::ServerReason;
 

@@ -10,7 +10,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::{PartialList, SourceClient, SourceImage, encoded, last_pull, namespaces};
-use crate::fault::{Fault, ServerError as _};
+use crate::error::ServerError as _;
+use crate::fault::Fault;
 use crate::remote::{RemoteError, is_schema_1};
 
 /// `service` in the challenge of Harbor's registry.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{CATALOG_SCOPE, SourceClient, SourceImage, append, last_pull};
-use crate::fault::ServerError as _;
+use crate::error::ServerError as _;
 use crate::pages::{ENDLESS, MAX_PAGES, read_json};
 use crate::remote::{RegistryAction, RemoteError};
 

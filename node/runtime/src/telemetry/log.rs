@@ -20,7 +20,8 @@ use text_format::TextFormat;
 /// Filter that applies without `RUST_LOG`.
 const DEFAULT_FILTER: &str = "warn,openraft=off,shoal=info,blobs=info,cluster=info,peer=info";
 /// The crates of the data plane that `node_core` uses.
-const BELOW_CORE: [&str; 7] = ["runtime", "member", "auth", "copies", "store", "gates", "upstream"];
+const BELOW_CORE: [&str; 8] =
+    ["runtime", "member", "auth", "copies", "store", "gates", "upstream", "outgoing"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
