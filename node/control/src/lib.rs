@@ -167,6 +167,11 @@ impl Control {
         &self.node.access_settings.default_registry
     }
 
+    /// Returns the option that an advised command needs for a registry other than the default one.
+    fn registry_option(&self, registry: &RegistryId) -> String {
+        if registry == self.default_registry() { String::new() } else { format!(" --registry {registry}") }
+    }
+
     pub fn is_edge(&self) -> bool {
         self.store.edge().is_some()
     }

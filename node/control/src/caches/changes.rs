@@ -106,10 +106,11 @@ pub async fn update(
         }
         let mut stored = edit.store(rule).await?;
         if let Some(name) = old.credential.filter(|_| stored.value.credential() != present.credential()) {
+            let registry = control.registry_option(&registry);
             stored
                 .difference
                 .notes
-                .push(format!("the credential stays stored: `shoal credential remove {name}`"));
+                .push(format!("the credential stays stored: `shoal credential remove {name}{registry}`"));
         }
         stored.difference.changes.extend(of_login);
         let cache = CacheId { registry: registry.clone(), prefix: id.clone() };

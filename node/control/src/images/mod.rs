@@ -279,8 +279,9 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
             {
                 return Err(Error::Conflict(format!(
                     "the tag's new image has not arrived yet, so name an image by its digest: \
-                     `shoal image protect {name}@{}` protects the new one",
-                    pending.digest
+                     `shoal image protect {name}@{}{}` protects the new one",
+                    pending.digest,
+                    control.registry_option(&repository.registry)
                 )));
             }
             let found = state::tag::tag(&reader, &repository, &tag)?;

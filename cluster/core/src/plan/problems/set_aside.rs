@@ -57,8 +57,14 @@ pub(super) fn set_aside(SetAside { job, count, since_ms, item, reason }: &SetAsi
         ),
     };
     let list = match job {
-        Job::Export(registry, name) | Job::Webhook(registry, name) | Job::Scanner(registry, name) => {
-            format!("`shoal {} dead {name} --registry {registry}` lists them. ", job.kind())
+        Job::Export(registry, name) => {
+            format!("`shoal export dead {name} --registry {registry}` lists them. ")
+        }
+        Job::Webhook(registry, name) => {
+            format!("`shoal webhook dead {name} --registry {registry}` lists them. ")
+        }
+        Job::Scanner(registry, name) => {
+            format!("`shoal scanner dead {name} --registry {registry}` lists them. ")
         }
         _ => String::new(),
     };
