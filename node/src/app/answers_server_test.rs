@@ -90,7 +90,7 @@ fn as_service(method: &Method, path: &str) -> (Response, bool) {
         (_, path) if path.contains("/blobs/") => (CONFIG.into_response(), !is_export),
         (_, path) if path.ends_with("/tags/list") => (r#"{"tags":["v1"]}"#.into_response(), false),
         (_, path) if path.contains("/manifests/") && !is_export && !path.contains("/sha256-") => {
-            (with_type(manifest(path.split('/').nth(2).unwrap_or_default())), false)
+            (with_type(manifest(path.split('/').nth(2).unwrap_or_default(), &[])), false)
         }
         (_, path) if path.starts_with("/v2/") => (StatusCode::NOT_FOUND.into_response(), false),
         (_, path) if path.starts_with("/osv") => (StatusCode::NOT_FOUND.into_response(), false),

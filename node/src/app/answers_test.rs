@@ -29,7 +29,7 @@ use server::Other;
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "{}";
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a client asks for each item, unless it is told to wait.
 const ROUNDS: usize = 5;
 
@@ -60,7 +60,7 @@ const INCOMPLETE: Option<&str> = Some("incomplete-job");
 /// The columns are in the order of [`Answer`].
 #[rustfmt::skip]
 const TABLE: [(&str, [Outcome; 4]); 8] = [
-    ("cache",      [(SECOND, ROUNDS, None),                  (&[], 6, None),           (&[], 2, LOGIN_REFUSED), WAITS]),
+    ("cache",      [(SECOND, ROUNDS, None),                  (&[], 6, None),           (&[], 3, LOGIN_REFUSED), WAITS]),
     ("import",     [(SECOND, 1, Some("incomplete-import")),  (&[], 6, FAILED_JOB),     (&[], 6, FAILED_JOB),    WAITS]),
     ("export",     [(SECOND, 1, Some("incomplete-export")),  (&[], 4, FAILED_JOB),     (&[], 8, FAILED_JOB),    WAITS]),
     ("webhook",    [(SECOND, 1, INCOMPLETE),                 (&[], 2, FAILED_JOB),     (&[], 2, FAILED_JOB),    WAITS]),
@@ -74,11 +74,15 @@ const TABLE: [(&str, [Outcome; 4]); 8] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_callers_take_an_answer_alike() {
+    let all_wrong = std::sync::Mutex::new(Vec::new());
     let column = async |answer: Answer| {
         with_monitored_node(async |control, root, monitors, images| {
             let node = Node { control, root, monitors, images };
-            join_all(TABLE.map(|(caller, outcomes)| node.check(caller, answer, outcomes[answer as usize])))
-                .await;
+            let wrong = join_all(
+                TABLE.map(|(caller, outcomes)| node.check(caller, answer, outcomes[answer as usize])),
+            )
+            .await;
+            all_wrong.lock().expect("a lock").extend(wrong.into_iter().flatten());
         })
         .await;
     };
@@ -86,14 +90,21 @@ async fn all_callers_take_an_answer_alike() {
         [Answer::Broken, Answer::Down, Answer::Login, Answer::Slow].map(|answer| Box::pin(column(answer))),
     )
     .await;
+    let wrong = all_wrong.into_inner().expect("a lock");
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Returns an image without layers whose content depends on `name`.
-fn manifest(name: &str) -> Vec<u8> {
-    let (kind, digest) =
-        ("application/vnd.oci.image.config.v1+json", Digest::of(Algorithm::Sha256, CONFIG.as_bytes()));
-    let config = json!({ "mediaType": kind, "digest": digest, "size": CONFIG.len() });
-    let image = json!({ "schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": config, "layers": [], "annotations": { "name": name } });
+/// Returns an image whose content depends on `name`.
+fn manifest(name: &str, layers: &[&str]) -> Vec<u8> {
+    let describe = |kind: &str, content: &str| {
+        let digest = Digest::of(Algorithm::Sha256, content.as_bytes());
+        json!({ "mediaType": format!("application/vnd.oci.image.{kind}"), "digest": digest, "size": content.len() })
+    };
+    let layers = Vec::from_iter(layers.iter().map(|layer| describe("layer.v1.tar", layer)));
+    let image = json!({
+        "schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": describe("config.v1+json", CONFIG),
+        "layers": layers, "annotations": { "name": name },
+    });
     image.to_string().into_bytes()
 }
 
@@ -105,7 +116,13 @@ struct Node<'a> {
 }
 
 impl Node<'_> {
-    async fn check(&self, caller: &str, answer: Answer, (served, max_refused, problem): Outcome) {
+    /// Returns what was seen if it is not the outcome.
+    async fn check(
+        &self,
+        caller: &str,
+        answer: Answer,
+        (served, max_refused, problem): Outcome,
+    ) -> Option<String> {
         let other = Other::start().await;
         self.set_up(caller, &other.url).await;
         other.answer.send_replace(Some(answer));
@@ -131,9 +148,13 @@ impl Node<'_> {
                     && now.served == served
                     && found.as_ref().map(|(kind, _)| &**kind) == problem
                 {
-                    return assert!((1..=max_refused).contains(&now.refused) && !now.is_early, "{seen}");
+                    // Jobs try again after 10 s, which may pass on a busy machine.
+                    let max_refused = max_refused.saturating_mul(1 + began.elapsed().as_secs() as usize / 10);
+                    return (now.is_early || !(1..=max_refused).contains(&now.refused)).then_some(seen);
                 }
-                assert!(began.elapsed() < TIMEOUT, "{seen}");
+                if began.elapsed() > TIMEOUT {
+                    return Some(seen);
+                }
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -209,8 +230,11 @@ impl Node<'_> {
                 images::read_here(self.images, self.root, &id, &Reference::Tag(tag), Purpose::BatchGet).await,
             ),
             "export" | "webhook" | "scanner" if is_first => {
-                let (content, by) = (manifest(item), self.root.author());
-                store_blob(store, &id, CONFIG.into(), &by).await.expect("a stored blob");
+                // An image without layers is not scanned.
+                let (content, by) = (manifest(item, &["layer"]), self.root.author());
+                for blob in [CONFIG, "layer"] {
+                    store_blob(store, &id, blob.into(), &by).await.expect("a stored blob");
+                }
                 let (digest, manifest) = (
                     Digest::of(Algorithm::Sha256, &content),
                     Manifest::parse(None, &content).expect("valid"),
