@@ -194,7 +194,7 @@ impl CoolDownChecks {
         let upstreams = &self.upstreams;
         let check = |DueTag { name: (repository, tag), upstream, is_repeat }| async move {
             let checked = check_held_tag(upstreams, &repository, &upstream, &tag).await;
-            // The circuit breaker limits the requests of an outage, and logs it.
+            // The pacer limits the requests of an outage, and logs it.
             let failure =
                 checked.err().filter(|error| !error.fault().is_outage() && !error.is_storage_failure());
             if let Some(error) = &failure {
