@@ -54,8 +54,10 @@ pub(super) fn enable(enable: EnableArgs) -> Result<String, ClientError> {
         format!("scanned after each push: {}\n", patterns.join(", "))
     } else {
         scan_all_on_push(&client, &args, true)?;
-        "images are scanned after each push; `shoal scan run '*'` scans those that are already here\n"
-            .to_owned()
+        let registry = args.option();
+        format!(
+            "images are scanned after each push; `shoal scan run '*'{registry}` scans those that are already here\n"
+        )
     };
     if no_wait {
         return Ok(render(args.options.output, &status, |_| {
