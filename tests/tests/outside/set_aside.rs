@@ -5,20 +5,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use tests::advice::{run_advised_command, wait_for_problem, wait_for_solution};
-use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
+use tests::advice::{problem, run_advised_command, wait_for_problem, wait_for_solution};
+use tests::blob_files::blob_file;
+use tests::cluster::CLUSTER_TIMEOUT;
+use tests::content::{advisory_archive, sha256};
+use tests::feeds::advisory;
 use tests::http::basic;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::write_file;
-use tests::wait::wait_until;
+use tests::wait::{wait_for, wait_until};
 
 use crate::outside::Fixture;
-
-fn run(ground: &Fixture, line: &str) -> String {
-    let done = run_shoal(ground.node(), &Vec::from_iter(line.split(' ')));
-    assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
-    String::from_utf8(done.stdout).expect("text")
-}
 
 fn assert_says(problem: &Value, words: &[&str]) {
     let summary = problem["summary"].as_str().expect("a summary");
@@ -32,8 +29,8 @@ fn a_replica_and_a_signature_that_quotas_refuse_come_when_there_is_room() {
     ground.call("PutReplicationConfiguration", &json!({ "replicationConfiguration": { "rules": [rule] } }));
     let rule = json!({ "signingProfileArn": "arn:aws:signer:local:000000000000:/signing-profiles/release" });
     ground.call("PutSigningConfiguration", &json!({ "signingConfiguration": { "rules": [rule] } }));
-    run(&ground, "quota set bytes 1 --registry 000000000000/eu-west-1");
-    run(&ground, "quota set images-per-repository 1");
+    ground.run("quota set bytes 1 --registry 000000000000/eu-west-1");
+    ground.run("quota set images-per-repository 1");
     let image = ground.root(0).push_image("app", "v1");
     let input = json!({ "repositoryName": "app", "imageId": { "imageTag": "v1" } });
     let signing =
@@ -45,14 +42,39 @@ fn a_replica_and_a_signature_that_quotas_refuse_come_when_there_is_room() {
     }
     assert_eq!(signing(), "FAILED");
 
-    run(&ground, "quota reset bytes --registry 000000000000/eu-west-1");
-    run(&ground, "quota reset images-per-repository");
+    ground.run("quota reset bytes --registry 000000000000/eu-west-1");
+    ground.run("quota reset images-per-repository");
     for (kind, problem) in problems {
         run_advised_command(ground.node(), &problem, &[]);
         wait_for_solution(ground.node(), kind);
     }
     assert_eq!(signing(), "COMPLETE");
-    assert!(run(&ground, "image list app --registry 000000000000/eu-west-1").contains("v1"));
+    assert!(ground.run("image list app --registry 000000000000/eu-west-1").contains("v1"));
+}
+
+#[test]
+fn a_scan_that_keeps_failing_is_a_problem_until_it_succeeds() {
+    let ground = Fixture::new(1, &[]);
+    let image = ground.root(0).push_image("app", "v1");
+    let file = blob_file(&ground.node().data_dir(), &sha256(&image.layer)).expect("a stored layer");
+    std::fs::remove_file(file).expect("a removed file");
+    ground.call("StartImageScan", &json!({ "repositoryName": "app", "imageId": { "imageTag": "v1" } }));
+    let job = format!("scan/000000000000/local/app@{}", image.digest);
+    // Each request skips the pause after a failure.
+    let root = ground.root(0);
+    let problem = wait_for("the scan to be set aside", CLUSTER_TIMEOUT, || {
+        let request = root.request("POST", format!("/api/v1/jobs/{job}"));
+        let answer = request.header("content-type", "application/json").body(r#"{"action":"run"}"#).send();
+        problem(ground.node(), "incomplete-job").ok_or_else(|| answer.text())
+    });
+    assert_says(&problem, &[&format!("app@{}", image.digest), "could not be fetched"]);
+
+    root.push_blobs_of(&image);
+    let advisories = ground.node().file("all.zip");
+    std::fs::write(&advisories, advisory_archive(&advisory("PYSEC-0", "PyPI", "other"))).expect("a file");
+    ground.run(&format!("vulndb import {}", advisories.display()));
+    run_advised_command(ground.node(), &problem, &[]);
+    wait_for_solution(ground.node(), "incomplete-job");
 }
 
 #[test]
@@ -68,7 +90,7 @@ fn only_the_events_of_its_repository_wait_behind_one_that_fails() {
         respond(stream, "200 OK", &[], b"")
     });
     let ground = Fixture::new(1, &[]);
-    run(&ground, &format!("webhook set chat http://{}/ --kind tag.moved", receiver.host()));
+    ground.run(&format!("webhook set chat http://{}/ --kind tag.moved", receiver.host()));
     ground.root(0).push_image("a", "1");
     let problem = wait_for_problem(ground.node(), "incomplete-job");
     assert_says(&problem, &["chat", "a:1", "500"]);
@@ -103,7 +125,7 @@ fn a_token_that_a_token_server_refuses_is_not_sent_again_and_is_a_problem_until_
         "cache add http://{} --prefix up --upstream-user ci --upstream-password-file {old}",
         upstream.host()
     );
-    run(&ground, &add);
+    ground.run(&add);
     let (logins, pull) =
         (|| upstream.requests().len(), || ground.root(0).get("/v2/up/app/manifests/1").send());
     pull().assert_status(502);
