@@ -21,6 +21,7 @@ use crate::model::fleet;
 use crate::model::import::{self, Move};
 use crate::model::invariants::{Decision, Invariants};
 use crate::model::model::{Held, Model, Outcome, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
+use crate::model::set_aside::SetAside;
 use crate::model::step::{
     Api, Call, Extent, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User,
 };
@@ -46,6 +47,8 @@ pub(crate) struct Case<'a> {
     moving: Option<Move>,
     /// Set between the two steps of a cool-down.
     cool_down: Option<CoolDown>,
+    /// Set while a quota refuses a replica.
+    set_aside: Option<SetAside>,
     /// The digest, between the two steps of a recall.
     recalled: Option<String>,
     /// Decisions that are not yet checked against the audit logs, which the nodes write with a delay.
@@ -73,6 +76,7 @@ impl<'a> Case<'a> {
             update: None,
             moving: None,
             cool_down: None,
+            set_aside: None,
             recalled: None,
             content,
             alice: Login { name, password, key: SigningClient::new(&key) },
@@ -287,6 +291,8 @@ impl<'a> Case<'a> {
             Step::FinishCoolDown(node) => {
                 self.cool_down.take().map_or(Ok(()), |held| held.finish(world, node))
             }
+            Step::RefuseReplica(node) => SetAside::begin(world, node).map(|one| self.set_aside = Some(one)),
+            Step::AdmitReplica => self.set_aside.take().map_or(Ok(()), |one| one.finish(world)),
             Step::Recall(repo, tag, of_layer) => {
                 self.recalled = Some(recall::stops_only_its_image(&self.invariants(), repo, tag, of_layer)?);
                 Ok(())

@@ -28,6 +28,7 @@ mod invariants;
 #[expect(clippy::module_inception, reason = "the suite is named after its model")]
 mod model;
 mod recall;
+mod set_aside;
 mod step;
 mod team_robot;
 mod update;

@@ -479,6 +479,8 @@ impl Model {
             | Step::FinishUpdate(_)
             | Step::BeginCoolDown(_)
             | Step::FinishCoolDown(_)
+            | Step::RefuseReplica(_)
+            | Step::AdmitReplica
             | Step::Bundle
             | Step::BeginMove(_)
             | Step::FinishMove(_) => {}

@@ -258,6 +258,10 @@ pub(crate) enum Step {
     BeginCoolDown(Node),
     /// Pulls that tag at the node, also after its deletion, and then skips the rest of the wait.
     FinishCoolDown(Node),
+    /// Pushes an image to the node, whose replica a quota refuses.
+    RefuseReplica(Node),
+    /// Ends that quota, and waits for the replica.
+    AdmitReplica,
     /// Recalls the image of a tag, or with `true` a layer of it, and pulls all tags.
     Recall(Repo, Tag, bool),
     EndRecall,
@@ -304,7 +308,7 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
         team_robot(),
         cool_down_and_recall(theme),
         through_the_archive(theme),
-        without_the_cache(theme),
+        (without_the_cache(theme), refused_replica(theme)).prop_map(|(one, other)| [one, other].concat()),
     )
         .prop_map(|parts| <[Vec<Step>; 12]>::from(parts).concat())
 }
@@ -335,6 +339,12 @@ fn through_the_archive(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
                 })
         },
     )
+}
+
+/// Sets a replica aside, with any step before there is room for it.
+fn refused_replica(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    (0..FULL_NODES, step(theme))
+        .prop_map(|(node, between)| vec![Step::RefuseReplica(Node::Full(node)), between, Step::AdmitReplica])
 }
 
 /// Removes the cache after a pull, and sets a quota that its images may exceed.
