@@ -10,11 +10,12 @@ use std::time::Duration;
 use cluster_core::plan::problems::ProblemKind;
 use serde_json::{Value, json};
 use tests::bucket_server::BucketServer;
-use tests::cluster::run_shoal;
+use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::sha256;
 use tests::process::run_command;
 use tests::sandbox::built_clients;
 use tests::server::{shoal_binary, workspace};
+use tests::wait::wait_until;
 use tests::{Server, ServerOptions, tls};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -153,7 +154,9 @@ fn alerts_and_dashboard_ask_for_metrics_that_a_node_has() {
     assert!(scheduled.status.success(), "{}", String::from_utf8_lossy(&scheduled.stderr));
     let image = server.root().push_image("team/app", "v1");
     server.root().get(format!("/v2/team/app/blobs/{}", sha256(&image.layer))).send().assert_status(200);
-    let metrics = server.root().get("/metrics").send().assert_status(200).text() + &metrics_over_https();
+    let read_metrics = || server.root().get("/metrics").send().assert_status(200).text();
+    wait_until("the first check of the health", CLUSTER_TIMEOUT, || read_metrics().contains("shoal_health{"));
+    let metrics = read_metrics() + &metrics_over_https();
     let mut known = BTreeSet::new();
     for line in metrics.lines() {
         let words: Vec<&str> = line.split([' ', '{']).collect();

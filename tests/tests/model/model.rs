@@ -456,13 +456,7 @@ impl Model {
                 (self.cache.is_cut_off, self.cache.is_removed) = (false, false);
                 self.cache.served.retain(|_, _| !self.cache.may_evict);
             }
-            Step::Prefetch(repo, tag) => {
-                let image = self.tags(repo)[&tag];
-                self.record_pull(repo, tag, Held { image, extent: Extent::Whole }, true);
-                if repo != Repo::Cache {
-                    self.apply(Step::KeepAtEdge(repo, tag, false));
-                }
-            }
+            Step::Prefetch(repo, tag) => self.prefetch(repo, tag),
             Step::AdvanceClock => {
                 [&mut self.team, &mut self.prod].into_iter().for_each(Repository::pass_a_day)
             }
@@ -484,6 +478,14 @@ impl Model {
             | Step::Bundle
             | Step::BeginMove(_)
             | Step::FinishMove(_) => {}
+        }
+    }
+
+    fn prefetch(&mut self, repo: Repo, tag: Tag) {
+        let image = self.tags(repo)[&tag];
+        self.record_pull(repo, tag, Held { image, extent: Extent::Whole }, true);
+        if repo != Repo::Cache {
+            self.apply(Step::KeepAtEdge(repo, tag, false));
         }
     }
 
