@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::io;
 
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
+
 use crate::error::OutgoingError;
 use crate::resolver::{PRIVATE_NETWORK, PrivateHost, UnknownHost};
 
@@ -14,7 +16,7 @@ pub enum ConnectionFailure {
     PrivateNetwork,
     Refused,
     TimedOut,
-    /// Server certificate that this node does not trust.
+    /// Server certificate whose issuer this node does not trust.
     Certificate,
     /// Port at which the server does not speak TLS.
     NoTls,
@@ -49,7 +51,9 @@ fn find_cause(error: &(dyn Error + 'static)) -> ConnectionFailure {
         }
         if let Some(error) = error.downcast_ref::<rustls::Error>() {
             return match error {
-                rustls::Error::InvalidCertificate(_) => ConnectionFailure::Certificate,
+                rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
+                    ConnectionFailure::Certificate
+                }
                 rustls::Error::InvalidMessage(_) => ConnectionFailure::NoTls,
                 _ => ConnectionFailure::Other,
             };
@@ -81,6 +85,8 @@ mod tests {
     fn the_cause_is_found_behind_io_errors() {
         let certificate = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         assert_eq!(find_cause(&wrapped(certificate)), ConnectionFailure::Certificate);
+        let other_name = rustls::Error::InvalidCertificate(CertificateError::NotValidForName);
+        assert_eq!(find_cause(&wrapped(other_name)), ConnectionFailure::Other);
         let plain = rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType);
         assert_eq!(find_cause(&wrapped(plain)), ConnectionFailure::NoTls);
         let unknown = UnknownHost(io::Error::other("no address"));

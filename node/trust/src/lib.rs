@@ -69,6 +69,15 @@ impl ServerCertVerifier for Verifier {
             let system = self.system.get_or_init(|| rustls_native_certs::load_native_certs().certs);
             let is_listed = self.given.iter().chain(system).any(|trusted| trusted == certificate);
             let itself = is_listed.then(|| signed_by(std::slice::from_ref(certificate))).flatten();
+            let refusal = match refusal {
+                // Libraries complain that a self-signed certificate is an authority, which is not what has to change.
+                Error::InvalidCertificate(CertificateError::Other(cause))
+                    if cause.to_string().contains("CaUsedAsEndEntity") =>
+                {
+                    CertificateError::UnknownIssuer.into()
+                }
+                refusal => refusal,
+            };
             match itself.ok_or(refusal)?.verify_server_cert(certificate, &[], name, ocsp, now) {
                 // This verifier checks the dates first, so an expired certificate causes another error.
                 Err(Error::InvalidCertificate(
@@ -131,7 +140,9 @@ mod tests {
             assert!(accepts(&valid, "registry.example"));
             assert!(!accepts(&valid, "other.example"));
             assert!(!accepts(&expired, "registry.example"));
-            assert!(!accepts(&other, "registry.example"));
+            let name = ServerName::try_from("registry.example").expect("a name");
+            let refusal = verifier.verify_server_cert(&other, &[], &name, &[], UnixTime::now()).err();
+            assert_eq!(refusal, Some(CertificateError::UnknownIssuer.into()));
         }
     }
 }
