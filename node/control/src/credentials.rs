@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use store::credential;
 use store::credential::StoredCredential;
 
+use crate::job_run::settings::note_new_login;
 use crate::{Control, Error, Result};
 use proto::ecr::OperationName as Ecr;
 
@@ -71,6 +72,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Re
         bucket::test_key(control, &location, &sealed, secret).await?;
     }
     let difference = control.documents(actor, &registry).put(&id, sealed).await?.difference;
+    note_new_login(&control.metadata, &registry, &id).await?;
     Ok(Changed { result: list_credentials(control, actor, &registry).await?, difference })
 }
 

@@ -12,8 +12,8 @@ use crate::fault::Fault;
 const MAX_FAILURES: u32 = 3;
 /// Maximum number of failing items that are remembered.
 const MAX_FAILING_ITEMS: usize = 1000;
-/// Replaces a `Retry-After` of 0.
-const MIN_WAIT: Duration = Duration::from_millis(100);
+/// Shortest pause in milliseconds. After a `Retry-After` of 0, it doubles like the others.
+const MIN_WAIT_MS: u64 = 100;
 /// Time for which a refused login is reported after its pause, if nothing sends it again.
 const REFUSAL_AGE: Duration = Duration::from_secs(3600);
 
@@ -97,8 +97,11 @@ impl Pace {
     pub(crate) fn fails(&mut self, item: &str, fault: Fault, reason: Arc<str>, delays: Delays, now: Instant) {
         let running = self.pause(now);
         let length = match fault {
+            Fault::SlowDown(Some(Duration::ZERO)) if running.is_none() => {
+                doubled((MIN_WAIT_MS, delays.slow_down.1), next(&mut self.slow_downs))
+            }
             Fault::SlowDown(Some(asked)) if running.as_ref().is_none_or(|pause| pause.left < asked) => {
-                asked.clamp(MIN_WAIT, Duration::from_millis(delays.asked_ms))
+                asked.clamp(Duration::from_millis(MIN_WAIT_MS), Duration::from_millis(delays.asked_ms))
             }
             Fault::Local => return,
             _ if !fault.is_outage() => return self.works(item, now),
@@ -156,6 +159,7 @@ mod tests {
         assert_eq!(pauses([("a", down); 9]), [0, 0, 10, 20, 40, 80, 160, 300, 300]);
         assert_eq!(pauses([("a", login); 6]), [30, 60, 120, 240, 300, 300]);
         assert_eq!(pauses([("a", slow); 8]), [1, 2, 4, 8, 16, 32, 60, 60]);
+        assert_eq!(pauses([("a", Some(Fault::SlowDown(Some(Duration::ZERO)))); 7]), [0, 0, 0, 0, 1, 3, 6]);
         for works in [None, Some(Fault::Missing), Some(Fault::Unusable)] {
             let answers = [down, down, works, down, login, works, login, slow, works, slow];
             assert_eq!(pauses(answers.map(|fault| ("a", fault))), [0, 0, 0, 0, 30, 0, 30, 1, 0, 1]);

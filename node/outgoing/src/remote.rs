@@ -51,7 +51,7 @@ pub enum RemoteError {
     #[error("the registry denies access: {0}")]
     Denied(&'static str),
     /// Status 403, or its equivalent in ECR's API.
-    #[error("the registry denies access: these credentials are not sufficient{0}")]
+    #[error("the registry denies access{default}{0}", default = if .0.is_empty() { ": these credentials are not sufficient" } else { "" })]
     Forbidden(ServerReason),
     /// Denied pull with an accepted login, or without any. Registries such as Docker Hub answer 401 or 403 for missing
     /// repositories, too.
@@ -166,8 +166,13 @@ impl RegistryClient {
     /// does not hold them up.
     #[must_use]
     pub fn for_pushes(self) -> Self {
-        let paced = self.paced_as("pushes");
-        Self { client: paced.client.patient(), pushes: true, ..paced }
+        Self { pushes: true, ..self.paced_as("pushes").patient() }
+    }
+
+    /// See [`Client::patient`].
+    #[must_use]
+    pub fn patient(self) -> Self {
+        Self { client: self.client.patient(), ..self }
     }
 
     /// Returns the same registry with separate pauses, for an import's downloads of manifests. A limit on pulls counts

@@ -6,6 +6,7 @@ mod buckets;
 mod cool_down;
 mod exports;
 mod liars;
+mod limits;
 mod ordinary;
 mod recalls;
 mod retention;

@@ -141,3 +141,36 @@ fn a_token_that_a_token_server_refuses_is_not_sent_again_and_is_a_problem_until_
     wait_for_solution(ground.node(), "login-refused");
     pull().assert_status(404);
 }
+
+#[test]
+fn an_export_follows_a_changed_login_a_changed_filter_and_a_deletion_without_its_pauses() {
+    let target = MockServer::start(|asked, stream| match asked.header("authorization") {
+        Some(login) if login == basic("ci", "wrong") => respond(stream, "401 Unauthorized", &[], b""),
+        Some(_) if asked.target == "/v2/" => respond(stream, "200 OK", &[], b""),
+        Some(_) => respond(stream, "403 Forbidden", &[], b""),
+        None => respond(stream, "401 Unauthorized", &[("WWW-Authenticate", "Basic realm=\"x\"")], b""),
+    });
+    let ground = Fixture::new(1, &[]);
+    let set_password = |password| {
+        let file = write_file(ground.node(), password, password);
+        ground.run(&format!("credential set ci http://{} --login ci --secret {file}", target.host()));
+    };
+    let export = || ground.json("export list")["followers"][0].take();
+    set_password("wrong");
+    ground.run(&format!("export set out http://{} --credential ci", target.host()));
+    ground.root(0).push_image("a", "1");
+    ground.root(0).push_image("b", "1");
+    wait_until("the refused login", CLUSTER_TIMEOUT, || export()["failure"].is_string());
+    set_password("weak");
+    assert_eq!(export()["failure"], Value::Null);
+    wait_until("both images to be set aside", CLUSTER_TIMEOUT, || export()["refused"] == 2);
+
+    // Their next attempts would otherwise be 15 minutes away.
+    set_password("other");
+    wait_until("an attempt with the new login", CLUSTER_TIMEOUT, || {
+        target.requests().iter().any(|asked| asked.header("authorization") == Some(&basic("ci", "other")))
+    });
+    ground.run("image delete a:1 --yes");
+    ground.run("export update out --except-repository b");
+    wait_for_solution(ground.node(), "incomplete-export");
+}

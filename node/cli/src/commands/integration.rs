@@ -48,7 +48,7 @@ pub enum Command<T: clap::Args> {
     },
     /// Check that the other server responds
     Test(IntegrationArgs),
-    /// List events that the other server rejected for good. `shoal job run JOB` sends them again
+    /// List what was set aside after a failure, with the reasons
     Dead(IntegrationArgs),
 }
 

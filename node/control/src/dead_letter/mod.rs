@@ -19,6 +19,7 @@ use proto::settings::DocumentId;
 use store::{RegistryError, RegistryResult as Result, Store};
 
 use crate::events::payload::{EventDetail, from_event_info, to_event_info};
+use crate::job_run::settings;
 use crate::records;
 pub(crate) use overview::{due_retries, set_aside};
 pub(crate) use schedule::{Retry, has_longest_delay, is_waiting};
@@ -109,10 +110,13 @@ pub(crate) fn list(reader: &StateReader, job: &Job) -> Result<Vec<DeadLetter>> {
     Location::of(job).map_or(Ok(Vec::new()), |location| location.list(reader))
 }
 
-/// Returns the image of a letter that is about a push.
+/// Returns the image of a letter that is about its arrival, or about a new tag of it.
 pub(crate) fn image_of(letter: &DeadLetter) -> Option<(RepositoryId, Digest)> {
-    match from_event_info(&letter.event)? {
-        EventRecord { repository, change: Change::ImagePushed(digest), .. } => Some((repository, digest)),
+    let EventRecord { repository, change, .. } = from_event_info(&letter.event)?;
+    match change {
+        Change::ImagePushed(digest)
+        | Change::ImageRestored(digest)
+        | Change::TagMoved { to: Some(digest), .. } => Some((repository, digest)),
         _ => None,
     }
 }
@@ -131,7 +135,11 @@ impl DeadLetters<'_> {
 
     /// Returns the letters to try now: all of them if a person has started the run.
     pub(crate) fn due(self, is_requested: bool) -> Result<Vec<DeadLetter>> {
-        Ok(if is_requested { self.all()? } else { schedule::due(self.all()?, self.store.clock().now_ms()) })
+        if is_requested {
+            return self.all();
+        }
+        let changed_ms = settings::changed_ms(&self.store.metadata().read_local()?, self.job)?;
+        Ok(schedule::due(self.all()?, changed_ms, self.store.clock().now_ms()))
     }
 
     /// Whether `count` more letters fit without dropping a waiting one.

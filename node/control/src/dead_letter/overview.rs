@@ -11,6 +11,7 @@ use store::RegistryResult as Result;
 
 use super::schedule::{Retry, due};
 use super::{KIND, Location, SCAN_PREFIX, image_of, item, list};
+use crate::job_run::settings;
 
 /// Returns the jobs that have letters, with these. One scan stands for all of its registry.
 fn of_all_jobs(reader: &StateReader) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
@@ -40,17 +41,26 @@ pub(crate) fn set_aside(reader: &StateReader) -> Result<Vec<SetAside>> {
     Ok(of_all_jobs(reader)?.into_iter().filter_map(describe).collect())
 }
 
-/// Returns the commands that start the jobs whose letters are due.
+/// Returns the commands that start the jobs whose letters are due, and that delete the letters of deleted images.
 pub(crate) fn due_retries(reader: &StateReader, now_ms: u64) -> Result<Vec<Command>> {
     let mut commands = Vec::new();
     for (job, letters) in of_all_jobs(reader)? {
-        if let (Job::Scan(..), Some(location)) = (&job, Location::of(&job)) {
+        let Some(location) = Location::of(&job) else { continue };
+        if let Job::Scan(..) = job {
             commands.append(&mut scan_retries(reader, &location, letters, now_ms)?);
             continue;
         }
+        // An event has happened, whatever became of its image.
+        for letter in letters.iter().filter(|_| !matches!(job, Job::Webhook(..))) {
+            if let Some((repository, digest)) = image_of(letter)
+                && state::manifest::manifest(reader, &repository, &digest)?.is_none()
+            {
+                commands.push(location.deletion(&letter.event)?);
+            }
+        }
         let is_idle = state::job::job(reader, &job)?
             .is_some_and(|record| record.run.is_none() && record.due_ms.is_none());
-        if is_idle && !due(letters, now_ms).is_empty() {
+        if is_idle && !due(letters, settings::changed_ms(reader, &job)?, now_ms).is_empty() {
             commands.push(Command::Job(Box::new(JobCommand { job, change: JobChange::Wake })));
         }
     }
@@ -64,7 +74,7 @@ fn scan_retries(
     letters: Vec<DeadLetter>,
     now_ms: u64,
 ) -> Result<Vec<Command>> {
-    let (mut commands, due) = (Vec::new(), due(letters.clone(), now_ms));
+    let (mut commands, due) = (Vec::new(), due(letters.clone(), 0, now_ms));
     for letter in letters {
         let Some((repository, digest)) = image_of(&letter) else { continue };
         match state::image::scan(reader, &repository, &digest)? {

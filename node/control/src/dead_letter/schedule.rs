@@ -62,10 +62,12 @@ pub(crate) fn has_longest_delay(letter: &DeadLetter) -> bool {
 }
 
 /// Returns the letters to try now. The waiting ones of a repository are due together, so that younger ones do not arrive
-/// before older ones.
-pub(super) fn due(mut letters: Vec<DeadLetter>, now_ms: u64) -> Vec<DeadLetter> {
-    let is_due =
-        |letter: &DeadLetter| letter.retry_ms.is_some_and(|ms| due_ms(letter.at_ms, ms, now_ms) <= now_ms);
+/// before older ones. A change of the job's settings at `changed_ms` ends all delays.
+pub(super) fn due(mut letters: Vec<DeadLetter>, changed_ms: u64, now_ms: u64) -> Vec<DeadLetter> {
+    let is_due = |letter: &DeadLetter| {
+        let has_new_settings = letter.at_ms < changed_ms && changed_ms <= now_ms;
+        letter.retry_ms.is_some_and(|ms| has_new_settings || due_ms(letter.at_ms, ms, now_ms) <= now_ms)
+    };
     let mut repositories: BTreeMap<String, bool> = BTreeMap::new();
     for letter in letters.iter().filter(|letter| is_waiting(letter)) {
         *repositories.entry(letter.event.repository.clone()).or_insert(true) &= is_due(letter);
@@ -114,11 +116,14 @@ mod tests {
             letter(4, "b", 5000, Retry::Soon),
             letter(5, "b", 0, Retry::ByHand),
         ];
-        let ids = |now_ms| Vec::from_iter(due(letters.clone(), now_ms).iter().map(|letter| letter.event.id));
+        let ids = |changed_ms, now_ms| {
+            Vec::from_iter(due(letters.clone(), changed_ms, now_ms).iter().map(|letter| letter.event.id))
+        };
         assert_eq!(
-            [9999, 10_000, 15_000, RARELY_MS.0].map(ids),
+            [9999, 10_000, 15_000, RARELY_MS.0].map(|now_ms| ids(0, now_ms)),
             [&[][..], &[2, 3], &[2, 3, 4], &[1, 2, 3, 4]]
         );
+        assert_eq!([2000, 6000, 7000].map(|ms| ids(ms, 6000)), [&[1, 2, 3][..], &[1, 2, 3, 4], &[]]);
     }
 
     #[test]

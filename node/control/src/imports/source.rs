@@ -95,9 +95,21 @@ where
     F: Future<Output = Result<T, E>>,
     E: Into<ImportError>,
 {
-    let delay_after =
-        |error: &ImportError| Some(error.pause().filter(|pause| *pause <= JOB_PATIENCE)?.max(MIN_PAUSE));
     retry(MAX_PAUSES, || step().err_into(), delay_after).await
+}
+
+/// Like [`with_pauses`], for a step of several requests. Each of these has waited for a limit by itself: the step might
+/// never end if it began anew.
+async fn with_outages<T, F>(server: &Server, step: impl Fn() -> F) -> ImportResult<T>
+where
+    F: Future<Output = Result<T, RemoteError>>,
+{
+    let attempt = || step().map_err(|source| ImportError::from(server.error(source)));
+    retry(MAX_PAUSES, attempt, |error| delay_after(error).filter(|_| error.fault() == Fault::Down)).await
+}
+
+fn delay_after(error: &ImportError) -> Option<Duration> {
+    Some(error.pause().filter(|pause| *pause <= JOB_PATIENCE)?.max(MIN_PAUSE))
 }
 
 impl<'a> Source<'a> {
@@ -115,15 +127,11 @@ impl<'a> Source<'a> {
         upstreams: &'a Upstreams,
         (registry_id, name): (&RegistryId, &DocumentId),
         settings: Import,
-        server: Server,
+        mut server: Server,
     ) -> ImportResult<Self> {
-        let connect = || {
-            server
-                .remote
-                .probe(None, SourceClient::connect(server.remote.clone()))
-                .map_err(|source| server.error(source))
-        };
-        let client = with_pauses(connect).await?;
+        server.remote = server.remote.patient();
+        let connect = || server.remote.probe(None, SourceClient::connect(server.remote.clone()));
+        let client = with_outages(&server, connect).await?;
         let (registry_id, name, settings) = (registry_id.clone(), name.clone(), Arc::new(settings));
         Ok(Self { upstreams, registry_id, name, settings, client, server })
     }
@@ -136,8 +144,7 @@ impl<'a> Source<'a> {
     where
         F: Future<Output = Result<T, RemoteError>>,
     {
-        with_pauses(|| self.server.remote.ask(name, request()).map_err(|source| self.server.error(source)))
-            .await
+        with_outages(&self.server, || self.server.remote.ask(name, request())).await
     }
 
     /// Whether the source may count each download of a manifest against a limit. Without a catalog, an import has

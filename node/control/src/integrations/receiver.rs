@@ -39,8 +39,8 @@ const MAX_RESPONSE_SIZE: usize = 64 << 10;
 pub(crate) enum WebhookError {
     #[error("the webhook's receiver {} with status {status}", if *.fault == Fault::BadRequest { "refused the event" } else { "failed" })]
     Status { status: StatusCode, fault: Fault },
-    #[error("the webhook's receiver cannot be reached")]
-    Unreachable(#[from] OutgoingError),
+    #[error(transparent)]
+    Outgoing(#[from] OutgoingError),
     /// The settings or the secret of the webhook cannot be used.
     #[error(transparent)]
     Outbound(#[from] OutboundError),
@@ -50,7 +50,7 @@ impl ServerError for WebhookError {
     fn fault(&self) -> Fault {
         match self {
             Self::Status { fault, .. } => *fault,
-            Self::Unreachable(error) => error.fault(),
+            Self::Outgoing(error) => error.fault(),
             Self::Outbound(_) => Fault::Local,
         }
     }
@@ -215,7 +215,7 @@ impl WebhookReceiver {
         // The id is a UUID of version 8 (RFC 9562 §5.8), which readers of Amazon's events expect.
         let (client, id) =
             (self.client.clone().patient(), format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id));
-        self.pacer().ask(&event.repository, self.post(&client, id, event, now_ms)).await
+        client.pacer().ask(&event.repository, self.post(&client, id, event, now_ms)).await
     }
 
     async fn post(

@@ -64,8 +64,8 @@ pub(crate) enum AdapterError {
     InvalidResponse(&'static str),
     #[error("the repository does not accept the scanner's report")]
     ReportRefused(#[from] ManifestRefusal),
-    #[error("the scanner cannot be reached")]
-    Unreachable(#[from] OutgoingError),
+    #[error(transparent)]
+    Outgoing(#[from] OutgoingError),
     #[error(transparent)]
     Outbound(#[from] OutboundError),
     #[error(transparent)]
@@ -82,7 +82,7 @@ impl ServerError for AdapterError {
     fn fault(&self) -> Fault {
         match self {
             Self::Status { fault, .. } => *fault,
-            Self::Unreachable(error) => error.fault(),
+            Self::Outgoing(error) => error.fault(),
             Self::Failed(_) => Fault::Failed,
             Self::TooLong | Self::InvalidResponse(_) => Fault::Unusable,
             Self::ReportRefused(_) | Self::Outbound(_) | Self::Registry(_) => Fault::Local,
@@ -175,11 +175,13 @@ impl Adapter {
         image: (&RepositoryId, &Digest, &str),
         token: &str,
     ) -> Result<Bytes, AdapterError> {
-        self.pacer().ask(&image.0.to_string(), self.request_report(image, token)).await
+        let client = self.client.clone().patient();
+        client.pacer().ask(&image.0.to_string(), self.request_report(&client, image, token)).await
     }
 
     async fn request_report(
         &self,
+        client: &Client,
         (repository, digest, media_type): (&RepositoryId, &Digest, &str),
         token: &str,
     ) -> Result<Bytes, AdapterError> {
@@ -189,7 +191,6 @@ impl Adapter {
             "enabled_capabilities": [{ "type": "vulnerability", "produces_mime_types": [REPORT_TYPE] }],
         });
         let kind = (header::CONTENT_TYPE, SCAN_REQUEST_TYPE);
-        let client = &self.client.clone().patient();
         let accepted = self.send(client, Method::POST, "scan", kind, request.to_string()).await?;
         let accepted = check_status(accepted).await?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let path = format!("scan/{}/report", parse_scan_id(&accepted)?);

@@ -91,6 +91,7 @@ impl Sender<'_> {
             if from_event_info(event).is_some_and(|record| !self.receiver.selects(&record, &event.kind)) {
                 self.letters.settle(letter.event, None).await?;
             } else if !is_waiting(&letter) || !self.held.lock().contains(&event.repository) {
+                let _sending = self.progress.unrepeatable.read().await;
                 self.send(event.clone(), Some(&letter)).await?;
             }
         }
@@ -110,6 +111,7 @@ impl Sender<'_> {
                 position.skip(number);
                 continue;
             };
+            let _sending = self.progress.unrepeatable.read().await;
             if self.held.lock().contains(&event.repository) {
                 self.set_aside(
                     event,

@@ -5,3 +5,4 @@ pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod info;
 pub(crate) mod progress;
+pub(crate) mod settings;

@@ -13,6 +13,8 @@ pub(crate) struct JobProgress {
     pub(crate) freed_bytes: AtomicU64,
     /// Whether the run has done work that no later run has to repeat.
     pub(crate) has_advanced: AtomicBool,
+    /// Held for reading during a step that must not happen twice. A node that stops lets such steps end.
+    pub(crate) unrepeatable: tokio::sync::RwLock<()>,
 }
 
 pub(crate) struct JobResult {

@@ -45,6 +45,8 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// A person waits for an urgent run, so it reports its progress more often.
 const URGENT_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest time for which a node that stops waits for [`JobProgress::unrepeatable`].
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum difference between this node's clock and the log time, in milliseconds. A larger one means that a clock is
 /// wrong.
@@ -179,11 +181,15 @@ impl Run {
         let report_interval = if self.record.is_urgent { URGENT_REPORT_INTERVAL } else { REPORT_INTERVAL };
         let (mut outcome, summary) = {
             let mut result = pin!(AssertUnwindSafe(self.run_job()).catch_unwind());
+            let mut stopped = pin!(async {
+                stop.cancelled().await;
+                let _ = tokio::time::timeout(STOP_TIMEOUT, self.progress.unrepeatable.write()).await;
+            });
             loop {
                 tokio::select! {
                     result = &mut result => break outcome_of(result.unwrap_or(Err(JobError::Panicked))),
                     () = tokio::time::sleep(report_interval) => self.report().await,
-                    () = stop.cancelled() => break (Outcome::Unfinished, "the node stopped".to_owned()),
+                    () = &mut stopped => break (Outcome::Unfinished, "the node stopped".to_owned()),
                 }
             }
         };

@@ -115,8 +115,7 @@ impl SourceClient {
             pinged => pinged?,
         }
         let mut source = Self { api: registry.base.clone(), registry, kind: SourceKind::Oci };
-        let response =
-            source.registry.client.send(Method::GET, &source.registry.url("")?, HeaderMap::new()).await?;
+        let response = source.registry.discover_login_method().await?;
         let challenge = Challenge::parse(&response.joined_header(header::WWW_AUTHENTICATE));
         if !response.status().is_success() && challenge.is_none() {
             return Err(RemoteError::InvalidResponse("it is no container registry: check host and port"));

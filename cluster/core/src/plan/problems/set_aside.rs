@@ -68,6 +68,10 @@ pub(super) fn set_aside(SetAside { job, count, since_ms, item, reason }: &SetAsi
         }
         _ => String::new(),
     };
+    let action = match job {
+        Job::Export(..) => "try again. This also sends the selected images that are older than the export",
+        _ => "try again",
+    };
     let (subject, command) = match job {
         Job::Scan(repository, _) => (
             format!("scan/{}", repository.registry),
@@ -81,7 +85,7 @@ pub(super) fn set_aside(SetAside { job, count, since_ms, item, reason }: &SetAsi
         since_ms: Some(*since_ms),
         summary: format!("{what}: {count}, first {item}: {reason}"),
         effect: effect.to_owned(),
-        remedy: format!("{list}Fix the cause, then try again:"),
+        remedy: format!("{list}Fix the cause, then {action}:"),
         command,
     }
 }

@@ -30,6 +30,9 @@ pub(crate) enum ExportError {
     TagInUse { host: String, tag: Tag },
     #[error("{host} still has the image {image}, so what is attached to it stays too")]
     SubjectRemains { host: String, image: Digest },
+    /// A pause, whose reason is an earlier error of this type.
+    #[error(transparent)]
+    Outgoing(#[from] OutgoingError),
     #[error(transparent)]
     TooMany(#[from] TooManyManifests),
     #[error("{0}: delete the image here, or remove the recall")]
@@ -70,16 +73,11 @@ fn describe(host: &str, error: &RemoteError) -> String {
     }
 }
 
-impl From<OutgoingError> for ExportError {
-    fn from(error: OutgoingError) -> Self {
-        Self::Remote { host: "the target".to_owned(), source: error.into() }
-    }
-}
-
 impl ServerError for ExportError {
     fn fault(&self) -> Fault {
         match self {
             Self::Remote { source, .. } => source.fault(),
+            Self::Outgoing(error) => error.fault(),
             Self::NoRepository { .. } => Fault::Missing,
             Self::TagInUse { .. } | Self::SubjectRemains { .. } => Fault::Refused,
             _ => Fault::Local,
