@@ -77,3 +77,18 @@ async fn the_only_node_cannot_be_replaced_drained_or_removed() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_report_of_a_node_has_its_free_space() {
+    with_monitored_node(async |_, _, _, images| {
+        let first = loop {
+            let report = images.store().metadata().own_report();
+            if report.clock_seconds_ahead.is_some() {
+                break report;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        };
+        assert!(first.disk.is_some(), "{first:?}");
+    })
+    .await;
+}

@@ -42,21 +42,8 @@ impl PeriodicTask for NodeReporter {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        // A disk that does not respond must not hold up the rest of the report.
-        let usage = match self.readiness.latest().volume {
-            VolumeState::Unresponsive => None,
-            _ => timeout(POLL_INTERVAL, self.upstreams.store().blobs().disk_usage())
-                .await
-                .ok()
-                .and_then(Result::ok),
-        };
+        let disk = self.measure_disk().await;
         let _ = timeout(POLL_INTERVAL, tokio::task::spawn_blocking(open_files::measure)).await;
-        let disk = self.readiness.latest().free_bytes.map(|free_bytes| {
-            let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-            let remaining_ms = self.disk_history.time_until_full_ms(uptime_ms, free_bytes);
-            let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
-            DiskReport { free_bytes, full_ms, usage }
-        });
         self.upstreams.store().metadata().set_report(NodeReport {
             disk,
             certificate: self.certificate.as_ref().and_then(|certificate| certificate.of_files()?.report()),
@@ -89,6 +76,22 @@ impl NodeReporter {
     ) -> Self {
         let (started, disk_history) = (Instant::now(), DiskHistory::default());
         Self { upstreams, providers, readiness, clock, certificate, started, disk_history }
+    }
+
+    /// The free space of the readiness check would not do: that check waits for the leader, so a node that has just
+    /// started would report none.
+    async fn measure_disk(&mut self) -> Option<DiskReport> {
+        // A disk that does not respond must not hold up the rest of the report.
+        if matches!(self.readiness.latest().volume, VolumeState::Unresponsive | VolumeState::Missing) {
+            return None;
+        }
+        let blobs = self.upstreams.store().blobs();
+        let figures = async { (blobs.available_bytes().await, blobs.disk_usage().await.ok()) };
+        let (Ok(free_bytes), usage) = timeout(POLL_INTERVAL, figures).await.ok()? else { return None };
+        let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let remaining_ms = self.disk_history.time_until_full_ms(uptime_ms, free_bytes);
+        let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
+        Some(DiskReport { free_bytes, full_ms, usage })
     }
 
     fn running_fetches(&self) -> Vec<RunningFetch> {

@@ -6,12 +6,12 @@ use serde_json::json;
 use tests::advice::follow_advice;
 use tests::amazon::access_key;
 use tests::bucket_server::{BucketServer, KEY_ID, SECRET};
-use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
+use tests::cluster::Cluster;
 use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_error, create_user, write_file};
 use tests::signing_client::SigningClient;
-use tests::{Server, clock, wait_until};
+use tests::{Server, clock};
 
 use super::{
     NO_CACHE, REPOSITORY, assert_pulls, push, total, wait_for_disk_copies, wait_for_problem, wait_for_status,
@@ -219,9 +219,6 @@ fn a_removal_also_takes_back_a_blob_that_waits_for_garbage_collection() {
     wait_for_disk_copies(nodes, &blob, 0);
     run(node, &["repo", "delete", REPOSITORY, "--yes"]);
     clock::advance(node, &clock_file, "+25h");
-    // A node that has just started has not reported its free space.
-    wait_until("the removal", CLUSTER_TIMEOUT, || {
-        run_shoal(node, &["bucket", "remove", "--yes"]).status.success()
-    });
+    run(node, &["bucket", "remove", "--yes"]);
     wait_for_disk_copies(nodes, &blob, 1);
 }
