@@ -5,7 +5,7 @@ use control::access::iam;
 use control::lifecycle::{exclusions, policies};
 use control::nodes::{self, replacement};
 use control::scans::on_push;
-use control::{DocumentRefusal, Error, repositories};
+use control::{DocumentRefusal, Error, jobs, repositories};
 use futures::future::try_join_all;
 use serde_json::json;
 
@@ -89,6 +89,15 @@ async fn the_first_report_of_a_node_has_its_free_space() {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         };
         assert!(first.disk.is_some(), "{first:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_collection_can_be_paused_as_soon_as_a_cluster_exists() {
+    with_node(async |control, root| {
+        let paused = jobs::change(control, root, "collection".into(), input(json!({ "action": "pause" })));
+        assert!(paused.await.expect("the job exists").paused);
     })
     .await;
 }

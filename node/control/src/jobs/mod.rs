@@ -16,9 +16,12 @@ use macros::boxed;
 use proto::admin::job::{JobAction, JobInfo, JobRequest, JobSummary, Jobs};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tokio::time::{Duration, Instant};
 
 /// Default and maximum number of jobs in a page.
 const PAGE_SIZE: usize = 1000;
+/// Longest wait for the job `collection`, which the leader of a new cluster creates just after the nodes begin to serve.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -114,6 +117,14 @@ const NOT_FOUND: Error =
 
 async fn find(control: &Control, text: &str) -> Result<(Job, JobRecord)> {
     let job: Job = text.parse().map_err(Error::invalid)?;
-    let record = state::job::job(&control.read().await?, &job)?;
-    record.map(|record| (job, record)).ok_or(NOT_FOUND)
+    let (mut changes, deadline) = (control.metadata.changes(), Instant::now() + CREATION_TIMEOUT);
+    loop {
+        if let Some(record) = state::job::job(&control.read().await?, &job)? {
+            return Ok((job, record));
+        }
+        if job != Job::Collection || Instant::now() >= deadline {
+            return Err(NOT_FOUND);
+        }
+        let _ = tokio::time::timeout_at(deadline, changes.next()).await;
+    }
 }
