@@ -7,7 +7,7 @@ mod pruning;
 mod restore;
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::Value;
 use tests::bucket_server::{BucketServer, KEY_ID, SECRET};
@@ -99,14 +99,16 @@ fn wait_for_backup(node: &Server) -> Value {
     })
 }
 
-/// Makes a backup with a new name, and returns it. Two backups in the same second have the same name.
+/// Makes one backup with a new name, and returns it.
 fn back_up(node: &Server) -> Value {
     let before = run(node, &["backup", "status"])["last"]["name"].clone();
-    wait_for("another backup", CLUSTER_TIMEOUT, || {
-        run(node, &["job", "run", "backup", "--wait"]);
-        let status = run(node, &["backup", "status"]);
-        if status["last"]["name"] == before { Err(status.to_string()) } else { Ok(status["last"].clone()) }
-    })
+    // A backup is named after its second. The clocks of the tests are moved by whole seconds.
+    let fraction = UNIX_EPOCH.elapsed().expect("a time after 1970").subsec_nanos();
+    std::thread::sleep(Duration::from_secs(1) - Duration::from_nanos(fraction.into()));
+    run(node, &["job", "run", "backup", "--wait"]);
+    let last = run(node, &["backup", "status"])["last"].clone();
+    assert_ne!(last["name"], before);
+    last
 }
 
 /// Starts backups until one fails with these words.

@@ -111,7 +111,8 @@ fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader()
     Target::new(&server).make_home(node);
     let new = update.change().push(&node.root(), REPOSITORY);
     let small: Vec<_> = (0..8).map(|number| push(node, number * 200_000)).collect();
-    small
+    // The empty blob may stay on a disk, since it takes no cache above its limit.
+    small[1..]
         .iter()
         .chain([&old.layer, &new.layer])
         .for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
@@ -138,7 +139,7 @@ fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader()
         assert_pulls(node, blob);
         assert!(node.metric(READ_BYTES) - before >= blob.len() as u64);
     }
-    small.iter().for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
+    small[1..].iter().for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
 
     let leader = cluster.leader();
     cluster.nodes[(leader + 1) % 3].kill();
