@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use crate::cluster::CLUSTER_TIMEOUT;
 use crate::http::Client;
@@ -54,4 +55,10 @@ pub fn advance(node: &Server, file: &Path, clock: &str) {
     set(file, clock);
     node.root().push_image("clock", "v1");
     wait_until("the new time", CLUSTER_TIMEOUT, || earlier.get("/v2/").send().status == 401);
+}
+
+/// Returns the time on the clock of a node, in whole seconds.
+pub fn time_of(node: &Server) -> SystemTime {
+    let response = node.root().get("/healthz").send();
+    httpdate::parse_http_date(response.header("date").expect("a Date header")).expect("a date")
 }

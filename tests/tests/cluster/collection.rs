@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 use tests::Server;
 use tests::blob_files::blob_file;
-use tests::clock::{set, use_cached_clock_file, use_clock_file};
+use tests::clock::{set, time_of, use_cached_clock_file, use_clock_file};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::{image, json_bytes, media_type, sha256, unique_bytes};
 use tests::http::Client;
@@ -213,11 +213,6 @@ fn random_below(count: usize) -> usize {
 
 fn random_client(nodes: &[Client]) -> &Client {
     &nodes[random_below(nodes.len())]
-}
-
-fn time_of(node: &Server) -> SystemTime {
-    let response = node.root().get("/healthz").send();
-    httpdate::parse_http_date(response.header("date").expect("a Date header")).expect("a date")
 }
 
 /// Moves the clocks of all nodes one step ahead, then collects.

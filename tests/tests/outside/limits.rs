@@ -43,7 +43,7 @@ fn a_webhook_neither_fails_at_a_limit_nor_repeats_an_event_after_a_stop() {
             return respond(stream, "429 Too Many Requests", &[("Retry-After", "1")], b"");
         }
         shared.lock().expect("no panic").push(subject.to_owned());
-        // So a:2 begins during the pause, and the node stops during a:3.
+        // The receiver is slow, so that a:2 begins during the pause and the node stops during a:3.
         let delay_ms = [("a:1", 300), ("a:3", 2000)].into_iter().find(|(slow, _)| *slow == subject);
         std::thread::sleep(Duration::from_millis(delay_ms.map_or(0, |(_, ms)| ms)));
         respond(stream, "200 OK", &[], b"")

@@ -15,8 +15,8 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::principal::{DEFAULT_ACCOUNT, command_error, command_output, write_file};
 use tests::process::{CommandResult, run_command};
 use tests::server::shoal_binary;
-use tests::wait::wait_for;
-use tests::{Server, ServerOptions};
+use tests::wait::{wait_for, wait_until};
+use tests::{Server, ServerOptions, clock};
 
 /// Prefix of the backups in the bucket.
 const PREFIX: &str = "team/shoal";
@@ -101,13 +101,13 @@ fn wait_for_backup(node: &Server) -> Value {
 
 /// Makes one backup with a new name, and returns it.
 fn back_up(node: &Server) -> Value {
-    let before = run(node, &["backup", "status"])["last"]["name"].clone();
-    // A backup is named after its second. The clocks of the tests are moved by whole seconds.
-    let fraction = UNIX_EPOCH.elapsed().expect("a time after 1970").subsec_nanos();
-    std::thread::sleep(Duration::from_secs(1) - Duration::from_nanos(fraction.into()));
+    let before = run(node, &["backup", "status"])["last"].clone();
+    // Two backups in the same second have the same name.
+    let previous = UNIX_EPOCH + Duration::from_millis(before["time_ms"].as_u64().unwrap_or(0));
+    wait_until("a later second", CLUSTER_TIMEOUT, || clock::time_of(node) > previous);
     run(node, &["job", "run", "backup", "--wait"]);
     let last = run(node, &["backup", "status"])["last"].clone();
-    assert_ne!(last["name"], before);
+    assert_ne!(last["name"], before["name"]);
     last
 }
 

@@ -111,7 +111,7 @@ fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader()
     Target::new(&server).make_home(node);
     let new = update.change().push(&node.root(), REPOSITORY);
     let small: Vec<_> = (0..8).map(|number| push(node, number * 200_000)).collect();
-    // The empty blob may stay on a disk, since it takes no cache above its limit.
+    // Eviction goes by bytes, so the empty blob may stay on a disk.
     small[1..]
         .iter()
         .chain([&old.layer, &new.layer])
