@@ -21,7 +21,7 @@ use super::membership::Members;
 use super::message::{self, ReplyKind, RequestKind};
 use super::{Inner, Metadata, node_report};
 use crate::raft::transport::{Member, Service};
-use crate::storage::{Diverged, LogId, StateReader};
+use crate::storage::{Diverged, LogId, Membership, StateReader};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -55,7 +55,8 @@ pub struct Status {
     /// `None` also if the last leader has been silent for longer than its lease.
     pub leader: Option<u64>,
     pub term: u64,
-    /// Voters. While a membership change is under way, the old and the new ones.
+    /// Voters. A change that lets more of them fail shows once it is committed. While one replaces another, both are
+    /// listed.
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
     /// Number of voters that must agree.
@@ -221,8 +222,8 @@ pub(super) fn status(inner: &Inner) -> Status {
         }
     };
     let others = metrics.replication.iter().flatten().filter(|(node, _)| **node != metrics.id);
-    let membership = metrics.membership_config.membership();
-    let quorum = membership.get_joint_config().iter().map(|config| config.len() / 2 + 1).max();
+    let membership =
+        weaker(metrics.membership_config.membership(), metrics.committed_membership_config.membership());
     let can_write = !inner.state.space().is_exhausted() && !inner.stop.is_cancelled();
     // Raft names the last leader until another one is elected, which needs a quorum.
     let is_alive = |leader: &u64| {
@@ -242,7 +243,7 @@ pub(super) fn status(inner: &Inner) -> Status {
         term: metrics.current_term,
         voters: membership.voter_ids().collect(),
         learners: membership.non_write_voter_ids().collect(),
-        quorum: quorum.unwrap_or(0) as u64,
+        quorum: (membership.voter_ids().count() - spare_voters(membership)) as u64,
         followers: others.map(progress).collect(),
         last_log_index,
         applied_index,
@@ -256,9 +257,44 @@ pub(super) fn status(inner: &Inner) -> Status {
     }
 }
 
+/// Returns how many voters may fail, whichever they are.
+fn spare_voters(membership: &Membership) -> usize {
+    let configs = membership.get_joint_config().iter();
+    configs.map(|voters| voters.len().saturating_sub(1) / 2).min().unwrap_or(0)
+}
+
+/// Returns the membership that survives fewer failures. Until a change is committed, it can be lost with the leader.
+fn weaker<'a>(latest: &'a Membership, committed: &'a Membership) -> &'a Membership {
+    if spare_voters(committed) < spare_voters(latest) { committed } else { latest }
+}
+
 fn disk_bytes(inner: &Inner) -> u64 {
     use std::os::unix::fs::MetadataExt;
     // stat(2) counts blocks of 512 bytes. A file that cannot be read counts as empty.
     let allocated = |name: &str| fs::metadata(inner.dir.join(name)).map_or(0, |file| file.blocks() * 512);
     inner.log.disk_bytes() + allocated("state.db")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn during_a_change_no_more_voters_may_fail_than_before_and_after_it() {
+        let membership = |configs: &[&[u64]]| {
+            let configs = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
+            Membership::new_with_defaults(configs, [])
+        };
+        for (committed, latest, voters, spare) in [
+            (membership(&[]), membership(&[&[1]]), 1, 0),
+            (membership(&[&[1]]), membership(&[&[1, 2]]), 2, 0),
+            (membership(&[&[1, 2]]), membership(&[&[1, 2, 3]]), 2, 0),
+            (membership(&[&[1, 2, 3]]), membership(&[&[1, 2]]), 2, 0),
+            (membership(&[&[1, 2, 3, 4]]), membership(&[&[1, 2, 3, 4, 5]]), 4, 1),
+            (membership(&[&[1, 2, 3]]), membership(&[&[1, 2, 3], &[1, 2, 4]]), 4, 1),
+        ] {
+            let shown = weaker(&latest, &committed);
+            assert_eq!((shown.voter_ids().count(), spare_voters(shown)), (voters, spare), "{latest}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Runs several nodes: all of them get each acknowledged write, whichever node fails.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -244,6 +245,41 @@ async fn between_regions_an_entry_does_not_wait_for_the_one_before() {
         leader.status().last_log_index - leader.status().applied_index
     };
     assert_eq!(tokio::join!(write(&leader, "team/first"), later, in_flight).2, 2);
+}
+
+/// The other two nodes do not know of the change, so they could not elect a leader without the first.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_third_voter_counts_only_once_the_change_is_committed() {
+    let mut cluster = Cluster::with_voters(2).await;
+    cluster.join(3).await;
+    let voters = BTreeSet::from([1, 2, 3].map(node));
+    wait_until_async("a change in the log of a leader that is cut off", || async {
+        cluster.wait_until_caught_up().await;
+        let Some(id) = cluster.leader_id() else { return false };
+        let (leader, mut members) = (&cluster.nodes[&id], cluster.nodes[&id].members());
+        cluster.net.isolate(id, &[1, 2, 3]);
+        let is_logged = tokio::select! {
+            _ = leader.apply_voters(voters.clone()) => false,
+            _ = members.wait_for(|members| members.voters == voters) => true,
+        };
+        if !is_logged {
+            cluster.net.heal();
+        }
+        is_logged
+    })
+    .await;
+    let has_change = |metadata: &&Metadata| metadata.members().borrow().voters == voters;
+    let leader = cluster.nodes.values().find(has_change).unwrap().clone();
+    let is_ahead = || leader.status().last_log_index > cluster.nodes[&3].status().last_log_index;
+    support::wait_until("the status has the entry", is_ahead).await;
+    let status = leader.status();
+    assert_eq!((status.voters, status.learners, status.quorum), (vec![1, 2], vec![3], 2));
+
+    cluster.net.heal();
+    support::wait_until("three voters", || leader.status().voters == [1, 2, 3]).await;
+    cluster.kill(status.node).await;
+    wait_until_async("a write", || async { cluster.nodes[&3].propose(create("team/app")).await.is_ok() })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -146,7 +146,7 @@ impl ProblemMonitor {
         let (metadata, now_ms) = (self.gates.store().metadata(), self.clock.now_ms());
         let reader = metadata.read_local()?;
         let nodes = state::node::nodes(&reader)?;
-        let voters = metadata.members().borrow().voters.clone();
+        let cluster::Status { voters, quorum, .. } = metadata.status();
         let last_responses = self.record_responses(&nodes, statuses, now_ms);
         let observe = |(node, record): (NodeId, NodeRecord)| {
             let status = statuses.get(&node);
@@ -154,7 +154,7 @@ impl ProblemMonitor {
                 node,
                 kind: record.kind,
                 state: record.state,
-                is_voter: voters.contains(&node),
+                is_voter: voters.contains(&node.get()),
                 addresses: record.addresses,
                 release: record.release,
                 newest_level: record.levels.newest,
@@ -173,7 +173,7 @@ impl ProblemMonitor {
             now_ms,
             has_quorum,
             is_observed_by_edge: self.gates.store().edge().is_some(),
-            quorum: voters.len() / 2 + 1,
+            quorum: usize::try_from(quorum).unwrap_or(usize::MAX),
             nodes,
             edges,
             linked_passwords: self.linked_passwords(&reader)?,
