@@ -22,13 +22,19 @@ pub fn use_cached_clock_file(options: &mut ServerOptions, file: &Path) {
     set_variable(options, "FAKETIME_CACHE_DURATION", "1");
 }
 
-fn preload(options: &mut ServerOptions) {
+/// Returns the path of `libfaketime`, for `LD_PRELOAD`. The program `faketime` is of no use: it fails whenever a killed
+/// node with the same pid has left its semaphore behind.
+pub fn library() -> String {
     let library = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu"]
         .map(|folder| PathBuf::from(folder).join("faketime/libfaketimeMT.so.1"))
         .into_iter()
         .find(|path| path.is_file())
         .expect("faketime: run tests/install first");
-    set_variable(options, "LD_PRELOAD", &library.to_string_lossy());
+    library.to_string_lossy().into_owned()
+}
+
+fn preload(options: &mut ServerOptions) {
+    set_variable(options, "LD_PRELOAD", &library());
     // Only the wall clock is changed: not the monotonic clock, and not the times of files.
     set_variable(options, "DONT_FAKE_MONOTONIC", "1");
     set_variable(options, "NO_FAKE_STAT", "1");

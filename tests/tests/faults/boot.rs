@@ -178,7 +178,8 @@ fn a_taken_port_and_a_taken_directory_are_refused() {
 #[test]
 fn a_clock_that_was_never_set_is_refused() {
     let mut place = NodeSetup::new();
-    place.wrapper = vec!["faketime".to_owned(), "2019-01-01".to_owned()];
+    place.environment =
+        vec![("LD_PRELOAD", tests::clock::library()), ("FAKETIME", "@2019-01-01 00:00:00".to_owned())];
     assert_refuses("a clock before 2020", &place, 1, &["clock"]);
     assert!(!place.data.exists(), "the node created files although its clock was wrong");
 }
