@@ -59,15 +59,15 @@ impl LoadBalancer {
     }
 }
 
-/// Returns nginx's configuration. One worker gives strict round robin. Buffering and retries are off, so that each
-/// client sees the response of exactly one node.
+/// Returns nginx's configuration. One process gives strict round robin, and leaves no worker behind when it is killed.
+/// Buffering and retries are off, so that each client sees the response of exactly one node.
 fn configuration(host: &str, nodes: &[Server]) -> String {
     let mut upstream = String::new();
     for node in nodes {
         let _ = write!(upstream, "server {} max_fails=0; ", node.host());
     }
     format!(
-        "daemon off; worker_processes 1; pid nginx.pid; user root;
+        "daemon off; master_process off; pid nginx.pid; user root;
         events {{ worker_connections 1024; }}
         http {{
           access_log off;

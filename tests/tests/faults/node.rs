@@ -1,5 +1,5 @@
 //! Runs a node with full control over its data directory, environment and end. Unlike `tests::Server`, it can run on a
-//! volume, start through a wrapper program, and be expected to fail at the start.
+//! volume, and be expected to fail at the start.
 //!
 //! The data directory is not removed after a restart.
 
@@ -34,8 +34,6 @@ pub(crate) struct NodeSetup {
     pub(crate) arguments: Vec<String>,
     /// Additional environment variables.
     pub(crate) environment: Vec<(&'static str, String)>,
-    /// Program that starts the node, with its arguments. Usually empty.
-    pub(crate) wrapper: Vec<String>,
 }
 
 /// A running node. Dropping it kills the process.
@@ -72,7 +70,7 @@ impl NodeSetup {
     fn with_data(home: TempDir, data: PathBuf) -> Self {
         ServerOptions::default().write_password(home.path()).expect("a password file");
         let host = format!("127.0.0.1:{}", free_port());
-        Self { home, data, host, arguments: Vec::new(), environment: Vec::new(), wrapper: Vec::new() }
+        Self { home, data, host, arguments: Vec::new(), environment: Vec::new() }
     }
 
     /// Returns the path of a file next to the log.
@@ -93,8 +91,7 @@ impl NodeSetup {
     /// Returns the command that starts the node.
     pub(crate) fn command(&self) -> Command {
         let (data, arguments) = (Some(self.data.clone()), self.arguments.clone());
-        let options =
-            ServerOptions { data, arguments, wrapper: self.wrapper.clone(), ..ServerOptions::default() };
+        let options = ServerOptions { data, arguments, ..ServerOptions::default() };
         let mut command = options.command(&self.host, self.home.path());
         // These tests stop nodes with the default delay.
         command.env_remove("SHOAL_STOP_DELAY").envs(self.environment.iter().cloned());
