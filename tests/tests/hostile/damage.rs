@@ -1,7 +1,7 @@
 //! Tests stored files that were changed while the node runs or is stopped.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use crate::hostile::own_server;
@@ -70,15 +70,16 @@ fn assert_healed(server: &Server, path: &str, bytes: &[u8]) {
     server.root().assert_serves();
 }
 
+/// Writes last, because the node may find the damage and remove the file at once.
 fn flip(file: &Path, at: usize) {
-    let mut bytes = fs::read(file).expect("the file");
-    bytes[at] ^= 0x40;
+    let flipped = fs::read(file).expect("the file")[at] ^ 0x40;
     let writable = fs::metadata(file).expect("the file").permissions();
     let mut open = writable.clone();
     std::os::unix::fs::PermissionsExt::set_mode(&mut open, 0o600);
     fs::set_permissions(file, open).expect("permissions");
-    fs::write(file, bytes).expect("written");
+    let opened = fs::OpenOptions::new().write(true).open(file).expect("the file");
     fs::set_permissions(file, writable).expect("permissions");
+    opened.write_all_at(&[flipped], at as u64).expect("written");
 }
 
 #[test]
