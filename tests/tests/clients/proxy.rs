@@ -50,7 +50,7 @@ fn documented(language: &str, host: Ipv4Addr, node: &str, directory: &Path) -> S
 
 fn nginx(server_block: &str, directory: &Path) -> (&'static str, Vec<String>) {
     let text = format!(
-        "daemon off; pid nginx.pid; user root; events {{}}
+        "daemon off; master_process off; pid nginx.pid; user root; events {{}}
          http {{
            access_log off;
            client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi;
