@@ -247,7 +247,7 @@ async fn between_regions_an_entry_does_not_wait_for_the_one_before() {
     assert_eq!(tokio::join!(write(&leader, "team/first"), later, in_flight).2, 2);
 }
 
-/// The other two nodes do not know of the change, so they could not elect a leader without the first.
+/// While only the leader has the change in its log, the other two nodes cannot elect a successor.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_third_voter_counts_only_once_the_change_is_committed() {
     let mut cluster = Cluster::with_voters(2).await;

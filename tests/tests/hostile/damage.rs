@@ -70,7 +70,7 @@ fn assert_healed(server: &Server, path: &str, bytes: &[u8]) {
     server.root().assert_serves();
 }
 
-/// Writes last, because the node may find the damage and remove the file at once.
+/// Changes one byte. The write is the last step, because the node may move a damaged file away at once.
 fn flip(file: &Path, at: usize) {
     let flipped = fs::read(file).expect("the file")[at] ^ 0x40;
     let writable = fs::metadata(file).expect("the file").permissions();
