@@ -51,6 +51,7 @@ pub mod referrer_list;
 pub mod replication;
 pub mod repository_pattern;
 pub mod role;
+pub mod route;
 pub mod scanning;
 pub mod settings;
 pub mod signing;

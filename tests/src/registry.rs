@@ -176,6 +176,16 @@ impl Client {
         manifest
     }
 
+    /// Pushes a list of signatures in cosign's form, and returns it.
+    pub fn push_signatures(&self, repository: &str, tag: &str, payloads: &[&[u8]]) -> serde_json::Value {
+        let mut list = self.push_layers(repository, None, b"{}", payloads);
+        for layer in list["layers"].as_array_mut().into_iter().flatten() {
+            layer["mediaType"] = "application/vnd.dev.cosign.simplesigning.v1+json".into();
+        }
+        self.put_image(repository, tag, &content::json_bytes(&list));
+        list
+    }
+
     /// Checks that the node works: pushes and pulls an image.
     pub fn assert_serves(&self) {
         let repository = unique_repository("alive");

@@ -4,6 +4,7 @@
 mod download;
 mod response;
 
+use proto::route::{ROUTE_HEADER, Route};
 use std::io::Read;
 
 use proto::admin::images::{ImageList, ImageListQuery};
@@ -257,6 +258,7 @@ impl Registry {
         (tag, digest): (&Tag, &Digest),
         manifest: &StoredManifest,
         current: Option<Digest>,
+        route: Option<&Route>,
     ) -> Result<TagResult, ClientError> {
         // A manifest that is pushed by tag gets a sha256 digest.
         let target = match digest.algorithm() {
@@ -267,7 +269,9 @@ impl Registry {
             Some(current) => ("if-match", format!("\"{current}\"")),
             None => ("if-none-match", "*".to_owned()),
         };
-        let headers = [("content-type", manifest.media_type.as_str()), (condition, &value)];
+        let route = route.map(Route::to_string);
+        let mut headers = vec![("content-type", manifest.media_type.as_str()), (condition, &value)];
+        headers.extend(route.as_deref().map(|route| (ROUTE_HEADER, route)));
         let response = self.send_with_retries(&Method::PUT, &target, &headers, &manifest.bytes)?;
         match response.status() {
             StatusCode::PRECONDITION_FAILED => {

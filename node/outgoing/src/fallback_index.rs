@@ -51,6 +51,8 @@ impl RegistryClient {
     ) -> Result<bool, RemoteError> {
         // Two changes at the same time would lose entries.
         let _lock = self.client.tag_locks.find((&self.base, name, tag)).lock().await;
+        // A merged list is new, so it has no route: the other side may have to send it back.
+        let (merged, mut client) = (Self { route: None, ..self.clone() }, self);
         // Other nodes do not share the lock, so the tag is read again after each change.
         for attempt in 0..MAX_ATTEMPTS {
             let change = match self.attached_manifest(name, tag.clone()).await? {
@@ -70,11 +72,12 @@ impl RegistryClient {
                         let config = Bytes::from(config);
                         self.push_blob(name, &digest, size, &config, BandwidthLimit::default()).await?;
                     }
+                    client = &merged;
                     manifest.into()
                 }
                 TagChange::Conflict => return Ok(false),
             };
-            content = self.store_list(name, tag, media_type, content).await?;
+            content = client.store_list(name, tag, media_type, content).await?;
         }
         Ok(true)
     }

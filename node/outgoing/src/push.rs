@@ -9,6 +9,7 @@ use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest, UploadStep};
 use proto::digest::Digest;
 use proto::image_manifests::FIRST_PUSHED_HEADER;
 use proto::name::{Reference, RepositoryName};
+use proto::route::ROUTE_HEADER;
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Url};
 use tokio::sync::mpsc;
@@ -215,6 +216,7 @@ impl RegistryClient {
             .into_iter()
             .map(|media_type| (header::CONTENT_TYPE, media_type))
             .chain(other_header)
+            .chain(self.route_header())
             .collect();
         let put = || self.upload_with_retry(Method::PUT, &url, headers.clone(), content.clone(), name);
         match put().await {
@@ -228,6 +230,10 @@ impl RegistryClient {
         }
     }
 
+    fn route_header(&self) -> Option<(header::HeaderName, HeaderValue)> {
+        Some((header::HeaderName::from_static(ROUTE_HEADER), self.route.as_ref()?.to_string().parse().ok()?))
+    }
+
     /// Deletes a tag or a manifest. Succeeds if the registry does not have it.
     ///
     /// # Errors
@@ -239,8 +245,15 @@ impl RegistryClient {
         reference: &Reference,
     ) -> Result<(), RemoteError> {
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
-        let response =
-            self.request(Method::DELETE, &url, HeaderMap::new(), name, RegistryAction::Delete).await?;
+        let response = self
+            .request(
+                Method::DELETE,
+                &url,
+                self.route_header().into_iter().collect(),
+                name,
+                RegistryAction::Delete,
+            )
+            .await?;
         match check_status(response).await {
             Ok(_) | Err(RemoteError::NotFound) => Ok(()),
             Err(error) => Err(error),

@@ -13,6 +13,7 @@ use proto::digest::{Algorithm, Digest};
 use proto::identity::Region;
 use proto::manifest::MAX_MANIFEST_BYTES;
 use proto::name::{Reference, RepositoryName};
+use proto::route::Route;
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Url};
 
@@ -144,6 +145,8 @@ pub struct RegistryClient {
     pub(crate) ecr_region: Option<Region>,
     /// See [`Self::for_pushes`].
     pub(crate) pushes: bool,
+    /// See [`Self::with_route`].
+    pub(crate) route: Option<Route>,
 }
 
 /// Access that a token grants. `Push` includes pulling.
@@ -158,8 +161,18 @@ impl RegistryClient {
     /// Creates a client. `base` has no path, such as `https://registry-1.docker.io`.
     pub fn new(client: Client, base: Url, login: Option<Login>) -> Self {
         let (tokens, login_method, machine_role) = Default::default();
-        Self { client, base, login, tokens, login_method, machine_role, ecr_region: None, pushes: false }
-            .paced_as("pulls")
+        Self {
+            client,
+            base,
+            login,
+            tokens,
+            login_method,
+            machine_role,
+            ecr_region: None,
+            pushes: false,
+            route: None,
+        }
+        .paced_as("pulls")
     }
 
     /// Returns the client of a job that pushes. Its requests wait when the registry asks for that, and a limit on pulls
@@ -167,6 +180,12 @@ impl RegistryClient {
     #[must_use]
     pub fn for_pushes(self) -> Self {
         Self { pushes: true, ..self.paced_as("pushes").patient() }
+    }
+
+    /// Returns a client whose pushes and deletions of manifests name this route.
+    #[must_use]
+    pub fn with_route(&self, route: &Route) -> Self {
+        Self { route: Some(route.clone()), ..self.clone() }
     }
 
     /// See [`Client::patient`].

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use macros::boxed;
 use proto::name::RepositoryName;
+use proto::route::REGISTRY_HEADER;
 use reqwest::header::HeaderMap;
 use reqwest::{Method, StatusCode};
 
@@ -73,6 +74,12 @@ impl RegistryClient {
     /// Checks that the registry responds and accepts the credentials.
     #[boxed]
     pub async fn ping(&self) -> Result<(), RemoteError> {
+        self.mark().await.map(drop)
+    }
+
+    /// Like [`Self::ping`]. Returns the value of [`REGISTRY_HEADER`], which only Shoal sends.
+    #[boxed]
+    pub async fn mark(&self) -> Result<Option<String>, RemoteError> {
         self.request_root().await.map_err(|error| {
             let concerns_all = match &error {
                 RemoteError::Forbidden(_) => self.needs_login(),
@@ -88,7 +95,7 @@ impl RegistryClient {
         self.login.is_some() || self.pushes
     }
 
-    async fn request_root(&self) -> Result<(), RemoteError> {
+    async fn request_root(&self) -> Result<Option<String>, RemoteError> {
         let (url, mut response) = (self.url("")?, self.discover_login_method().await?);
         if response.status() == StatusCode::UNAUTHORIZED {
             let authorization = self.log_in(&response, None).await?;
@@ -97,6 +104,6 @@ impl RegistryClient {
         } else if response.status().is_success() && self.login.is_some() {
             (response, _) = self.request_with_scope(Method::GET, &url, HeaderMap::new(), None).await?;
         }
-        check_status(response).await.map(drop)
+        Ok(check_status(response).await?.header(REGISTRY_HEADER).map(str::to_owned))
     }
 }

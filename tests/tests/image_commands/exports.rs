@@ -5,10 +5,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use tests::advice::{run_advice, wait_for_solution};
+use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::{descriptor, image, index, json_bytes, media_type, sha256, unique_bytes};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::registry::Image;
+use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions, wait_until};
 
 use crate::image_commands::{json, node, run};
@@ -243,4 +245,70 @@ fn an_eviction_deletes_no_exported_copy_and_a_cache_without_room_is_a_problem() 
     assert!(run_advice(&node, "cache-full", &[]).contains("images-per-repository"));
     run(&node, &["quota", "set", "images-per-repository", "2"]);
     wait_for_solution(&node, "cache-full");
+}
+
+#[test]
+fn two_clusters_that_export_to_each_other_send_nothing_back() {
+    let (first, second) = (node(), node());
+    export(&first, &second, &[]);
+    export(&second, &first, &[]);
+    run(&second, &["job", "pause", JOB]);
+    let [earlier, mistake] = ["latest", "mistake"].map(|tag| first.root().push_image("app", tag));
+    wait_for_export(&first);
+    run(&first, &["job", "pause", JOB]);
+    wait_until("the export to stop", CLUSTER_TIMEOUT, || {
+        json(&first, &["job", "show", JOB])["run"].is_null()
+    });
+    let later = first.root().push_image("app", "latest");
+    run(&first, &["image", "delete", "app:mistake", "--permanent", "--yes"]);
+    run(&second, &["image", "copy", &format!("app@{}", earlier.digest), "app:stable"]);
+
+    run(&second, &["job", "resume", JOB]);
+    let said = run(&second, &["job", "run", JOB, "--wait", "--fail"]);
+    assert!(said.contains("1 left out, because they have come from the target"), "{said}");
+    wait_for_export(&second);
+    let named = |node: &Server, tag| sha256(&node.root().get(format!("/v2/app/manifests/{tag}")).send().body);
+    assert_eq!([named(&first, "latest"), named(&first, "stable")], [later.digest, earlier.digest]);
+    assert!(!first.root().has_manifest("app", &mistake.digest));
+}
+
+#[test]
+fn an_export_of_a_replica_sends_its_images_but_not_back_to_their_source() {
+    let (node, partner) = (node(), node());
+    let rules = serde_json::json!({"replicationConfiguration": {"rules": [
+        {"destinations": [{"region": "eu-west-1", "registryId": "000000000000"}]}
+    ]}});
+    SigningClient::new(&access_key(&node))
+        .call(node.host(), "PutReplicationConfiguration", &rules)
+        .assert_status(200);
+    let in_replica =
+        |arguments: &[&str]| run(&node, &[arguments, &["--registry", "000000000000/eu-west-1"]].concat());
+    let (url, password) = (partner.url(), partner.file("password").display().to_string());
+    in_replica(&["credential", "set", "partner", &url, "--login", "root", "--secret", &password]);
+    in_replica(&["export", "set", "partner", &url, "--credential", "partner"]);
+    export(&partner, &node, &[]);
+    run(&partner, &["job", "pause", JOB]);
+    let image = node.root().push_image("app", "v1");
+    wait_until("the partner to get the image", CLUSTER_TIMEOUT, || partner.root().has_manifest("app", "v1"));
+
+    run(&node, &["image", "delete", "app:v1", "--permanent", "--yes"]);
+    run(&partner, &["job", "resume", JOB]);
+    wait_for_export(&partner);
+    assert!(!node.root().has_manifest("app", &image.digest));
+}
+
+#[test]
+fn a_list_of_signatures_that_an_export_has_merged_goes_back_to_both_clusters() {
+    let (first, second, image) = (node(), node(), Image::new("app"));
+    let tag = format!("{}.sig", image.digest.replace(':', "-"));
+    for node in [&first, &second] {
+        node.root().push(&image, "v1");
+        node.root().push_signatures("app", &tag, &[&unique_bytes(10)]);
+    }
+    for (from, to) in [(&first, &second), (&second, &first)] {
+        export(from, to, &[]);
+        run(from, &["job", "run", JOB, "--wait", "--fail"]);
+        let list = to.root().get(format!("/v2/app/manifests/{tag}")).send().json();
+        assert_eq!(list["layers"].as_array().map(Vec::len), Some(2));
+    }
 }

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use proto::identity::RegistryId;
+use proto::route::Route;
 
 /// Person, program or cluster job that causes a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,11 +14,13 @@ pub struct Author {
     pub address: Option<IpAddr>,
     /// Registry from which this change was replicated. Such a change is not replicated again.
     pub replicated_from: Option<RegistryId>,
+    /// `None`: the change is made here, and not copied.
+    pub route: Option<Route>,
 }
 
 impl From<String> for Author {
     fn from(name: String) -> Self {
-        Self { name, address: None, replicated_from: None }
+        Self { name, address: None, replicated_from: None, route: None }
     }
 }
 

@@ -107,7 +107,11 @@ impl Command {
             Self::Image(command) => command.estimated_len(),
             Self::Repository(command) => 4096 + command.text_len(),
             Self::Job(_) => 2048,
-            Self::Authored(authored) => authored.author.name.len() + authored.command.estimated_len(),
+            Self::Authored(authored) => {
+                authored.author.name.len()
+                    + authored.author.route.as_ref().map_or(0, |_| 320)
+                    + authored.command.estimated_len()
+            }
             _ => 512,
         }
     }
@@ -162,16 +166,18 @@ impl WireField<wire::Command> for Command {
             actor: author.map(|author| author.name.clone()),
             replicated_from: author.and_then(|author| author.replicated_from.to_wire()),
             client_address: author.and_then(|author| author.address.to_wire()),
+            route: author.and_then(|author| author.route.to_wire()),
         }
     }
 
     fn from_wire(command: wire::Command, name: &'static str) -> Result<Self, WireError> {
-        let wire::Command { kind, actor, replicated_from, client_address } = command;
+        let wire::Command { kind, actor, replicated_from, client_address, route } = command;
         let command = Self::from_wire(kind.map(into_image_command), name)?;
         let Some(name) = actor else { return Ok(command) };
         let replicated_from = WireField::from_wire(replicated_from, "registry")?;
         let address = WireField::from_wire(client_address, "client_address")?;
-        Ok(command.with_author(Author { name, address, replicated_from }))
+        let route = WireField::from_wire(route, "route")?;
+        Ok(command.with_author(Author { name, address, replicated_from, route }))
     }
 }
 

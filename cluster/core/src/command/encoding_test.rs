@@ -175,8 +175,7 @@ fn any_confirm() -> impl Strategy<Value = ConfirmCopies> {
 
 fn any_command() -> impl Strategy<Value = Command> {
     let address = prop::option::of(any::<[u8; 4]>().prop_map(IpAddr::from));
-    let author =
-        ("[a-z]{1,9}", address).prop_map(|(name, address)| Author { name, address, replicated_from: None });
+    let author = ("[a-z]{1,9}", address).prop_map(|(name, address)| Author { address, ..name.into() });
     (any_plain_command(), prop::option::of(author)).prop_map(|(command, author)| match author {
         Some(author) => command.with_author(author),
         None => command,

@@ -7,9 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::digest::Digest;
 use proto::name::Tag;
+use proto::route::Route;
 
 use crate::key::RepositoryId;
 use crate::record::{Cause, Change, EventRecord};
+use crate::state::StateResult;
+use crate::state::image::order::Sender;
+use crate::view::View;
 
 /// Image or tag to replicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +23,8 @@ pub enum Step {
     /// Remove the tag from this image in the other registry, unless the tag exists here again.
     Untag { repository: RepositoryId, tag: Tag, digest: Digest, cause: Cause },
     /// Delete the image in the other registry, unless it exists here again.
-    Delete { repository: RepositoryId, digest: Digest, cause: Cause },
+    /// `actor` and `route` are those of the event.
+    Delete { repository: RepositoryId, digest: Digest, cause: Cause, actor: String, route: Option<Route> },
 }
 
 impl Step {
@@ -28,6 +33,15 @@ impl Step {
         | Self::Untag { repository, .. }
         | Self::Delete { repository, .. }) = self;
         repository
+    }
+
+    /// `None`: there is no deletion to send.
+    pub fn deletion_route<V: View>(&self, sender: &Sender<'_, V>) -> StateResult<Option<Route>, V> {
+        match self {
+            Self::Copy { .. } => Ok(None),
+            Self::Untag { tag, .. } => sender.deleted_tag(tag),
+            Self::Delete { digest, actor, route, .. } => sender.deleted_image(digest, route.clone(), actor),
+        }
     }
 }
 
@@ -48,15 +62,17 @@ impl TagSelection {
     }
 }
 
-/// Returns the steps for some events of a registry, without duplicates. Changes that came from another registry by
-/// replication are skipped, so registries that replicate to each other do not loop.
-/// Copies come first, in the order of their first events.
+/// Whether replications pass an event on. As in ECR, they leave out what a replication has brought; exports do not.
+pub fn is_replicated(event: &EventRecord) -> bool {
+    event.replicated_from.is_none()
+}
+
+/// Returns the steps for some events of a registry, without duplicates. Copies come first, in the order of their first
+/// events.
 pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step> {
     let mut copies: BTreeMap<(&RepositoryId, Digest), (usize, TagSelection)> = BTreeMap::new();
     let mut deletions: Vec<Step> = Vec::new();
-    for EventRecord { repository, change, cause, .. } in
-        events.into_iter().filter(|event| event.replicated_from.is_none())
-    {
+    for EventRecord { repository, change, cause, actor, route, .. } in events {
         let (place, cause) = (copies.len(), cause.clone().unwrap_or(Cause::User));
         let no_tags = || (place, TagSelection::Only(BTreeSet::new()));
         match change {
@@ -79,7 +95,8 @@ pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step>
                 deletions.push(Step::Untag { repository, tag, digest: *digest, cause });
             }
             Change::ImageDeleted(digest) => {
-                deletions.push(Step::Delete { repository: repository.clone(), digest: *digest, cause });
+                let (repository, actor, route) = (repository.clone(), actor.clone(), route.clone());
+                deletions.push(Step::Delete { repository, digest: *digest, cause, actor, route });
             }
             Change::TagMoved { from: None, to: None, .. }
             | Change::ImageArchived(_)
@@ -143,7 +160,13 @@ mod tests {
                 digest: digest("l"),
                 cause: Cause::User,
             },
-            Step::Delete { repository, digest: digest("l"), cause: Cause::User },
+            Step::Delete {
+                repository,
+                digest: digest("l"),
+                cause: Cause::User,
+                actor: String::new(),
+                route: None,
+            },
         ];
         assert_eq!(steps(&events), expected);
     }
@@ -152,12 +175,5 @@ mod tests {
     fn a_restored_image_goes_with_the_tags_that_it_kept() {
         let events = [event(Change::ImageRestored(digest("m"))), moved("v1", None, Some("m"))];
         assert!(matches!(&steps(&events)[..], [Step::Copy { tags: TagSelection::All, .. }]));
-    }
-
-    #[test]
-    fn replicated_changes_are_not_replicated_again() {
-        let mut repeated = event(Change::ImagePushed(digest("m")));
-        repeated.replicated_from = Some("000000000002/home".parse().unwrap());
-        assert_eq!(steps([&repeated]), []);
     }
 }

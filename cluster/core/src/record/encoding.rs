@@ -33,7 +33,7 @@ optional_number!(TagOrigin: u32);
 message! {
     ManifestRecord = Manifest {
         media_type, size, pushed_ms, blobs, children, foreign_layers, subject, artifact_type, origin, source,
-        first_pushed_ms
+        first_pushed_ms, route
     }
 }
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });

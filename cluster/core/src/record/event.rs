@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::Tag;
+use proto::route::Route;
 use proto::wire::record as wire;
 use wire::event::Kind;
 
@@ -30,6 +31,8 @@ pub struct EventRecord {
     pub source: Option<Source>,
     /// Why an image or a tag was removed.
     pub cause: Option<Cause>,
+    /// `None`: the change was made here, or before [`crate::format_level::ROUTES`].
+    pub route: Option<Route>,
 }
 
 impl EventRecord {
@@ -45,6 +48,7 @@ impl EventRecord {
             replicated_from: None,
             source: None,
             cause: None,
+            route: None,
         }
     }
 }
@@ -111,6 +115,7 @@ impl WireField<wire::Event> for EventRecord {
             client_address: self.address.to_wire(),
             source: self.source.to_wire(),
             cause: self.cause.to_wire(),
+            route: self.route.to_wire(),
         }
     }
 
@@ -125,6 +130,7 @@ impl WireField<wire::Event> for EventRecord {
             replicated_from: WireField::from_wire(replicated_from, "registry")?,
             source: WireField::from_wire(event.source, "source")?,
             cause: WireField::from_wire(event.cause, "cause")?,
+            route: WireField::from_wire(event.route, "route")?,
         })
     }
 }
@@ -170,6 +176,7 @@ mod tests {
             address: None,
             replicated_from: None,
             cause: None,
+            route: None,
             source: None,
         };
         let moved = |from, to| Change::TagMoved { tag: "v1".parse().unwrap(), from, to };

@@ -28,6 +28,7 @@ use prost::Message;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::platform::Platform;
+use proto::route::Route;
 
 use crate::codec::{WireError, WireField};
 pub use blob::{BlobRecord, Copies};
@@ -233,6 +234,8 @@ pub struct ManifestRecord {
     pub source: Option<Source>,
     /// Time of the first push anywhere, if it was before `pushed_ms`.
     pub first_pushed_ms: Option<u64>,
+    /// Route of the copy that brought it. `None`: it was pushed here, or before [`crate::format_level::ROUTES`].
+    pub route: Option<Route>,
 }
 
 impl ManifestRecord {

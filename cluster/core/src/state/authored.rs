@@ -49,6 +49,9 @@ impl Snapshot {
         let mut events = Vec::new();
         for (items, before) in &self.groups {
             for (change, source) in changes(items, before, &ItemStates::new(view, context, items)?) {
+                if let (Change::ImagePushed(digest), Some(route)) = (&change, &author.route) {
+                    image::order::note_arrival(view, &items.repository, digest, route)?;
+                }
                 let event = event::authored(context, &items.repository, change, author);
                 events.push(EventRecord { source, cause: self.cause.clone(), ..event });
             }

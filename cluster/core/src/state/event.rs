@@ -45,7 +45,7 @@ pub(super) fn record_proposed<V: ViewMut>(
     if !matches!(change, Change::TagHeld { .. } | Change::ImageRecalled(..) | Change::RecallRemoved(_)) {
         return Ok(Response::Unchanged);
     }
-    let author = Author { name: actor, address, replicated_from: None };
+    let author = Author { address, ..actor.into() };
     record_events(view, context, &[authored(context, &repository, change, &author)])?;
     Ok(Response::ImageChanged)
 }
@@ -71,6 +71,7 @@ pub(super) fn authored(
         actor: author.name.clone(),
         address: author.address.filter(|_| context.entry_level >= format_level::CLIENT_ADDRESSES),
         replicated_from: author.replicated_from.clone(),
+        route: author.route.clone(),
         ..EventRecord::new(context.now_ms, repository.clone(), change)
     }
 }

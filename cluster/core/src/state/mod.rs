@@ -144,14 +144,25 @@ fn apply_one<V: ViewMut>(view: &mut V, context: ApplyContext, command: Command) 
         Command::Image(command) => apply_to_images(view, context, *command),
         Command::Repository(command) => settings::apply(view, context, *command),
         Command::Job(command) => job::apply(view, context, *command),
-        Command::Authored(authored) => {
-            let AuthoredCommand { author, command } = *authored;
-            let snapshot = authored::Snapshot::take(view, context, &command)?;
-            let response = apply_one(view, context, command)?;
-            snapshot.record_changes(view, context, &author)?;
-            Ok(response)
-        }
+        Command::Authored(authored) => apply_authored(view, context, *authored),
     }
+}
+
+fn apply_authored<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    AuthoredCommand { mut author, mut command }: AuthoredCommand,
+) -> StateResult<Response, V> {
+    author.route = author.route.and_then(|route| image::order::accepted(context, route));
+    if let Some(route) = &author.route
+        && let Some(refusal) = image::order::leave_out_overtaken(view, &mut command, route)?
+    {
+        return Ok(refusal);
+    }
+    let snapshot = authored::Snapshot::take(view, context, &command)?;
+    let response = apply_one(view, context, command)?;
+    snapshot.record_changes(view, context, &author)?;
+    Ok(response)
 }
 
 fn apply_to_images<V: ViewMut>(

@@ -32,6 +32,7 @@ fn state(names: &[&str]) -> Vec<Pair> {
     };
     view.put(key::blob(&layer), blob.encode());
     let manifest = ManifestRecord {
+        route: None,
         media_type: "type".to_owned(),
         size: 5,
         pushed_ms: 0,

@@ -103,6 +103,7 @@ pub(crate) fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
         address: info.source.as_ref().and_then(|address| address.parse().ok()),
         replicated_from: info.replicated_from.as_ref().and_then(|from| from.parse().ok()),
         cause: None,
+        route: None,
         source: None,
     })
 }
@@ -161,6 +162,7 @@ mod tests {
                 address,
                 replicated_from,
                 cause: None,
+                route: None,
                 source: None,
             };
             let told = to_event_info(3, record.clone(), EventDetail::Source);

@@ -15,7 +15,6 @@ use futures::stream::FuturesUnordered;
 use proto::admin::event::EventInfo;
 use proto::admin::integration::DeadLetter;
 use proto::identity::RegistryId;
-use proto::import::author_name;
 use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
@@ -79,9 +78,6 @@ pub(crate) async fn run(
     while let Some(batch) = events.next().await? {
         let Some(exporter) = Exporter::find(upstreams, registry_id, name).await? else { break };
         run.exporter = exporter;
-        // Images that came from the target are not sent back.
-        let from_target = author_name(&run.exporter.export.url);
-        let batch: Vec<_> = batch.into_iter().filter(|(_, event)| event.actor != from_target).collect();
         let task = |step: Step| {
             let (number, event) = batch.iter().find(|(_, event)| belongs_to(&step, event))?;
             Some(Task { step, event: to_event_info(*number, event.clone(), EventDetail::Actor) })
@@ -144,8 +140,13 @@ impl ExportRun<'_> {
         };
         self.execute_in_order(tasks, count).await?;
         let done = progress.done.load(Relaxed);
+        let theirs = self.exporter.not_sent_back.load(Relaxed);
+        let note =
+            (theirs > 0).then(|| format!("; {theirs} left out, because they have come from the target"));
         Ok(JobResult::complete(format!(
-            "{done} images exported, {refused} refused or incomplete{last_refusal}"
+            "{} images exported, {refused} refused or incomplete{last_refusal}{}",
+            done.saturating_sub(theirs),
+            note.unwrap_or_default()
         )))
     }
 

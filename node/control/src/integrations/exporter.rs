@@ -4,23 +4,27 @@ mod deletion;
 mod error;
 mod manifest;
 mod records;
+mod routes;
 mod selection;
 mod shared_work;
 mod verification;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use cluster_core::state::image::order::Outgoing;
 use node_core::images::{self, ImageError};
 use outgoing::{BandwidthLimit, Fault, Pacer, RegistryClient, RemoteError, ServerError as _};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::image_manifests::{ImageManifest, is_own_tag};
+use proto::image_manifests::is_own_tag;
 use proto::integration::Export;
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::settings::DocumentId;
@@ -52,6 +56,10 @@ pub(crate) struct Exporter<'a> {
     blobs: SharedWork<(RepositoryName, Digest), ()>,
     records: ExportRecords<'a>,
     target_tags: TargetTags,
+    /// See [`RegistryClient::mark`].
+    target_mark: OnceCell<Option<String>>,
+    /// Number of images that were left out, because they have come from the target.
+    pub(crate) not_sent_back: AtomicU64,
 }
 
 impl<'a> Exporter<'a> {
@@ -72,8 +80,8 @@ impl<'a> Exporter<'a> {
             .remote(upstreams.store(), registry_id, &export.url, credential.as_ref())
             .await?;
         let records = ExportRecords::new(upstreams.store().metadata(), name, &export);
-        let (blobs, target_tags) = (SharedWork::default(), TargetTags::default());
-        Ok(Some(Self { upstreams, export, remote, blobs, records, target_tags }))
+        let (blobs, target_tags, target_mark, not_sent_back) = Default::default();
+        Ok(Some(Self { upstreams, export, remote, blobs, records, target_tags, target_mark, not_sent_back }))
     }
 
     /// Whether the registry responds and accepts the credential.
@@ -113,13 +121,19 @@ impl<'a> Exporter<'a> {
         if records.exists_here(repository, &deleted)? {
             return Ok(());
         }
-        match &self.remote_name(&repository.name) {
-            // A cache that lacks room says nothing about the copy in the target.
-            Ok(there) if is_selected && self.export.deletes && *cause != Cause::Eviction => {
-                Deletion { remote, records, target_tags, filter, repository, there }.delete(&deleted).await
-            }
-            _ => Ok(records.remove(repository, &deleted).await?),
+        // A cache that lacks room says nothing about the copy in the target.
+        if is_selected
+            && self.export.deletes
+            && *cause != Cause::Eviction
+            && let Ok(there) = &self.remote_name(&repository.name)
+            && let Some(route) = self.deletion_route(step, there).await?
+        {
+            let remote = &remote.with_route(&route);
+            return Deletion { remote, records, target_tags, filter, repository, there }
+                .delete(&deleted)
+                .await;
         }
+        Ok(records.remove(repository, &deleted).await?)
     }
 
     /// Returns the repository's name in the other registry. Refuses names that contain the prefix already: if both
@@ -147,6 +161,10 @@ impl<'a> Exporter<'a> {
             || selected_manifests(self.upstreams.store(), &self.export.selection, repository, digest, tags);
         let mut manifests = tokio::task::block_in_place(select)??;
         let mut _lease = None;
+        if !manifests.is_empty() && self.outgoing(repository, there, &manifests).await?.is_empty() {
+            self.not_sent_back.fetch_add(1, Relaxed);
+            return Ok(());
+        }
         let may_lose_parts = upstream_of(self.upstreams.store(), repository)?.is_some()
             || current_recalls(self.upstreams.store())?.count() > 0;
         if !manifests.is_empty() && may_lose_parts {
@@ -179,7 +197,8 @@ impl<'a> Exporter<'a> {
         }
         turn.await;
         let mut conflicting = None;
-        for manifest in &manifests {
+        // Tags may have moved while the blobs were sent.
+        for manifest in &self.outgoing(repository, there, &manifests).await? {
             let mut sent = self.send_manifest(repository, manifest, there).await;
             if let Err(ExportError::Remote { source: RemoteError::Unavailable(_), .. }) = sent {
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -198,7 +217,7 @@ impl<'a> Exporter<'a> {
     async fn send_manifest(
         &self,
         repository: &RepositoryId,
-        manifest: &ImageManifest,
+        manifest: &Outgoing,
         there: &RepositoryName,
     ) -> Result<Option<Tag>, ExportError> {
         let digest = manifest.digest;
@@ -211,7 +230,7 @@ impl<'a> Exporter<'a> {
             !stored.record.foreign_layers.is_empty() && stored.parse()?.blobs.iter().any(|blob| blob.foreign);
         let record = &stored.record;
         let mut names = vec![Reference::Digest(digest)];
-        names.extend(manifest.tags.iter().cloned().map(Reference::Tag));
+        names.extend(manifest.tags.iter().map(|(tag, _)| Reference::Tag(tag.clone())));
         let (mut new_names, mut replaced, mut is_complete) = (Vec::new(), Vec::new(), true);
         for name in names {
             // If the registry does not say what it has, the name is sent, but never deleted.

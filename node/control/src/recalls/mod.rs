@@ -293,6 +293,7 @@ async fn announce(
             actor,
             address: author.address,
             replicated_from: None,
+            route: None,
             cause: None,
             source: None,
         };

@@ -3,6 +3,7 @@
 use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::replication::is_replicated;
 use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
 use macros::boxed;
@@ -126,5 +127,5 @@ fn copies_image(event: &EventRecord, digest: &Digest) -> bool {
         Change::TagMoved { to, .. } => to.as_ref(),
         _ => None,
     };
-    event.replicated_from.is_none() && copied == Some(digest)
+    is_replicated(event) && copied == Some(digest)
 }

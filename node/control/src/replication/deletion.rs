@@ -8,34 +8,36 @@ use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::Step;
 use cluster_core::record::{Cause, Source};
 use cluster_core::state;
+use cluster_core::state::image::order::image_to_untag;
 use cluster_core::state::image::{Extent, whole};
 use proto::digest::Digest;
 use proto::image_manifests::is_own_tag;
 use store::{RegistryResult as Result, keep_settings};
 
-/// `None`: there is nothing to repeat. Blocks.
+/// `None`: there is nothing to repeat. The caller has checked that the name is still deleted. Blocks.
 pub(super) fn command(
     reader: &StateReader,
     step: &Step,
     target: &RepositoryId,
 ) -> Result<Option<RemoveImage>> {
     let (Step::Untag { repository: source, digest, cause, .. }
-    | Step::Delete { repository: source, digest, cause }) = step
+    | Step::Delete { repository: source, digest, cause, .. }) = step
     else {
         return Ok(None);
     };
     let is_in_source = |digest: &Digest| -> Result<bool> {
         Ok(state::manifest::manifest(reader, source, digest)?.is_some())
     };
-    let (removal, is_back) = match step {
-        Step::Untag { tag, .. } => {
-            (Removal::Tags(vec![tag.clone()]), state::tag::tag(reader, source, tag)?.is_some())
-        }
-        _ => (Removal::Delete, is_in_source(digest)?),
+    let (removal, digest) = match step {
+        Step::Untag { tag, .. } => (
+            Removal::Tags(vec![tag.clone()]),
+            &image_to_untag(reader, (&source.registry, target), tag, *digest)?,
+        ),
+        _ => (Removal::Delete, digest),
     };
     let Some(related) = state::image::relations(reader, target, digest)? else { return Ok(None) };
     // A cache that lacks room says nothing about the replica.
-    if is_back || *cause == Cause::Eviction {
+    if *cause == Cause::Eviction {
         return Ok(None);
     }
     // A signature whose image the source has deleted too goes with that image, or stays with it. One that the source has

@@ -16,7 +16,7 @@ use auth::Authenticator;
 use auth::authorizer::Authorizer;
 use cluster_core::access::{Caller, Permission, Resource};
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::replication::{Step, TagSelection, steps};
+use cluster_core::plan::replication::{Step, TagSelection, is_replicated, steps};
 use cluster_core::record::Job;
 use cluster_core::state;
 use copies::holdings::HoldingsService;
@@ -86,7 +86,8 @@ pub(crate) async fn run(
     execute(context, (from, to), due.iter().filter_map(image_of).map(retry).collect()).await?;
     let mut events = PendingEvents::new(store.metadata(), job, progress)?;
     while let Some(batch) = events.next().await? {
-        execute(context, (from, to), steps(batch.iter().map(|(_, event)| event))).await?;
+        let events = batch.iter().map(|(_, event)| event).filter(|event| is_replicated(event));
+        execute(context, (from, to), steps(events)).await?;
     }
     Ok(events.finished())
 }

@@ -7,11 +7,15 @@ use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
+use cluster_core::state::image::order::{Destination, Outgoing, Sender, place};
 use node_core::images::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags, copy_image};
 use node_core::images::{self, CompleteImage, ImageError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
+use proto::image_manifests::ImageManifest;
+use proto::name::Tag;
 use proto::replication::{ReplicatedChanges, ReplicationRules};
+use proto::route::Route;
 use proto::settings::{DocumentId, Scenario};
 use runtime::telemetry::log::error_chain;
 use store::removal::remove;
@@ -80,10 +84,12 @@ impl<A: Admission> Replication<'_, A> {
         loop {
             // The steps before this one must be visible, since they may have removed the image's tags.
             let reader = self.upstreams.store().metadata().read().await?;
+            let route = Sender::new(&reader, repository, &destination(&reader, &there)?)?.deletion(&step)?;
+            let Some(route) = route else { return Ok(()) };
             let planned = tokio::task::block_in_place(|| deletion::command(&reader, &step, &there))?;
             drop(reader);
             let Some(command) = planned else { return Ok(()) };
-            match remove(self.upstreams.store(), command, Some(&self.author())).await? {
+            match remove(self.upstreams.store(), command, Some(&self.author(route))).await? {
                 Ok(_) | Err(ImageRefusal::NotFound) => return Ok(()),
                 // A cache or a prefetch rule has changed.
                 Err(ImageRefusal::Changed) => {}
@@ -105,6 +111,9 @@ impl<A: Admission> Replication<'_, A> {
         target_repository: &RepositoryId,
         ticket: &PushTicket,
     ) -> Result<Option<String>> {
+        if self.is_lost_where_it_came_from(repository, digest, target_repository)? {
+            return Ok(Some("UnableToReplicate".to_owned()));
+        }
         let failure = if !self.admission.admits(self.source, target_repository)? {
             let reason = "the policy of the target registry does not allow the replication";
             Some((("AccessDenied", Retry::Rarely), reason.to_owned()))
@@ -143,6 +152,27 @@ impl<A: Admission> Replication<'_, A> {
         Ok(failure)
     }
 
+    /// Whether a backfill is asked for an image that it does not send back, and that the target lacks. It must not count as
+    /// copied.
+    fn is_lost_where_it_came_from(
+        &self,
+        from: &RepositoryId,
+        digest: Digest,
+        to: &RepositoryId,
+    ) -> Result<bool> {
+        let reader = self.upstreams.store().metadata().read_local()?;
+        let has = |id| state::manifest::manifest(&reader, id, &digest).map(|found| found.is_some());
+        if self.backfill.is_none() || has(to)? || !has(from)? {
+            return Ok(false);
+        }
+        let image = ImageManifest { digest, tags: state::tag::tags_of_manifest(&reader, from, &digest)? };
+        let is_theirs = Sender::new(&reader, from, &destination(&reader, to)?)?.image(&[image])?.is_empty();
+        if is_theirs {
+            tracing::warn!(%from, %digest, "a backfill sends no image back to where it came from: use `shoal image copy`");
+        }
+        Ok(is_theirs)
+    }
+
     async fn settle(
         &self,
         repository: &RepositoryId,
@@ -162,35 +192,55 @@ impl<A: Admission> Replication<'_, A> {
         to: &RepositoryId,
         ticket: &PushTicket,
     ) -> RefusableResult<(), ImageCopyError> {
-        let mut manifests = whole.manifests;
-        if let Some(image) = manifests.last_mut() {
-            let digest = image.digest;
-            let reader = self.upstreams.store().metadata().read_local()?;
-            // A failed copy may have left out other tags, and this one clears its status.
-            let replicas = state::image::replicas(&reader, from, &digest)?;
-            let has_failed = replicas.iter().any(|(to, last)| to == self.target && last.failure.is_some());
-            let tags = if has_failed { &TagSelection::All } else { tags };
-            image.tags = tokio::task::block_in_place(|| tags_pointing_to(&reader, from, &digest, tags))?;
-        }
+        let (mut manifests, reader) = (whole.manifests, self.upstreams.store().metadata().read_local()?);
+        let Some(image) = manifests.last_mut() else { return Ok(Err(ImageCopyError::NotFound)) };
+        // A failed copy may have left out other tags, and this one clears its status.
+        let replicas = state::image::replicas(&reader, from, &image.digest)?;
+        let has_failed = replicas.iter().any(|(to, last)| to == self.target && last.failure.is_some());
+        let tags = if has_failed { &TagSelection::All } else { tags };
+        let outgoing = tokio::task::block_in_place(|| {
+            image.tags = tags_pointing_to(&reader, from, &image.digest, tags)?;
+            Sender::new(&reader, from, &destination(&reader, to)?)?.image(std::slice::from_ref(image))
+        })?;
+        drop(reader);
         let changes = self.rules.replicated_changes(&from.name, self.target);
         let kind = CopyKind::Replication {
             passes_deletions: changes.is_some_and(|changes| changes != ReplicatedChanges::Pushes),
         };
-        let (scenario, immutable_tags, by) = (Scenario::Replication, ImmutableTags::Skip, self.author());
-        copy_image(
-            self.upstreams,
-            ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by },
-            ticket.previous.as_ref(),
-        )
-        .await
+        let mut result = Ok(());
+        for (route, tags) in outgoing.into_iter().flat_map(tags_by_route) {
+            let mut manifests = manifests.clone();
+            if let Some(image) = manifests.last_mut() {
+                image.tags = tags;
+            }
+            let (scenario, immutable_tags, by) =
+                (Scenario::Replication, ImmutableTags::Skip, self.author(route));
+            let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by };
+            result = result.and(copy_image(self.upstreams, copy, ticket.previous.as_ref()).await?);
+        }
+        Ok(result)
     }
 
-    fn author(&self) -> Author {
+    fn author(&self, route: Route) -> Author {
         Author {
             replicated_from: Some(self.source.clone()),
+            route: Some(route),
             ..Author::from(state::image::REPLICATION_AUTHOR)
         }
     }
+}
+
+fn destination(reader: &StateReader, id: &RepositoryId) -> state::StateResult<Destination, StateReader> {
+    Ok(Destination { place: Some(place(reader, id)?), import_author: None })
+}
+
+/// Groups the tags of an image, because one command has one route. Never empty.
+fn tags_by_route(Outgoing { route, tags, .. }: Outgoing) -> Vec<(Route, Vec<Tag>)> {
+    let groups = tags.chunk_by(|(_, one), (_, next)| one == next);
+    let groups: Vec<_> = groups
+        .map(|group| (group[0].1.clone(), group.iter().map(|(tag, _)| tag.clone()).collect()))
+        .collect();
+    if groups.is_empty() { vec![(route, Vec::new())] } else { groups }
 }
 
 const OVER_QUOTA: (&str, Retry) = ("LimitExceeded", Retry::Soon);

@@ -17,6 +17,7 @@ pub(super) mod late_layer;
 pub(super) mod lease;
 mod list;
 mod lookup;
+pub mod order;
 pub(super) mod protection;
 pub(super) mod put;
 mod relations;

@@ -326,6 +326,7 @@ fn store<V: ViewMut>(
         origin: put.origin.clone().filter(|_| level >= format_level::MANIFEST_ORIGINS),
         source: provenance.map(|provenance| provenance.source),
         first_pushed_ms: first_pushed_ms.filter(|first_ms| *first_ms < context.now_ms),
+        route: None,
     };
     for digest in &record.blobs {
         link::reference(view, id, digest)?;

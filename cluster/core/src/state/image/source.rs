@@ -76,7 +76,11 @@ pub fn tag_source<V: View>(
 }
 
 /// Apply cannot read backwards, so this reads all kept moves of the tag.
-fn last_move<V: View>(view: &V, id: &RepositoryId, name: &Tag) -> StateResult<Option<EventRecord>, V> {
+pub(super) fn last_move<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    name: &Tag,
+) -> StateResult<Option<EventRecord>, V> {
     let mut moves =
         all_rows(view, &key::tag_moves(id, name), |row| Ok((row.key.to_vec(), row.value.to_vec())))?;
     moves.pop().map(|(key, value)| decode(&key, &value)).transpose()

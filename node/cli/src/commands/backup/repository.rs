@@ -85,7 +85,7 @@ pub(crate) fn run(
         for tag in tags {
             let (repository, digest) = (args.repository.clone(), *digest);
             let tagged = BundledImage { repository, tag: Some(tag.clone()), digest, replaces: Vec::new() };
-            let outcome = move_tag(&registry, &tagged, tag, &manifest, args.force)?;
+            let outcome = move_tag(&registry, &tagged, tag, &manifest, args.force, None)?;
             restored.tags.push(RestoredTag { tag: tag.clone(), digest, outcome });
         }
     }

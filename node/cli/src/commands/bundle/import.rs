@@ -3,6 +3,7 @@
 //!
 //! It checks before each push whether the registry has the content, so an interrupted import can simply be repeated.
 
+use proto::route::{Place, Route};
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 
@@ -94,7 +95,12 @@ fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
             continue;
         };
         let manifest = bundle_import.read_manifest(content, *entry)?;
-        let outcome = move_tag(&registry, image, tag, &manifest, import.force)?;
+        let route = Route::new(
+            Place::new(&bundle.statement.source, &image.repository),
+            0,
+            bundle.statement.created_ms,
+        );
+        let outcome = move_tag(&registry, image, tag, &manifest, import.force, Some(&route))?;
         let imported = ImportedTag { image: name(image), digest: image.digest, outcome };
         bundle_import.imported.tags.push(imported);
     }
@@ -253,7 +259,7 @@ impl BundleImport<'_> {
         let (repository, digest) = (to.clone(), Digest::of(Algorithm::Sha256, index));
         let image = BundledImage { repository, tag: Some(tag.clone()), digest, replaces: Vec::new() };
         let index = StoredManifest { media_type: OCI_INDEX.to_owned(), bytes: index.to_vec() };
-        let outcome = move_tag(self.registry, &image, tag, &index, false)?;
+        let outcome = move_tag(self.registry, &image, tag, &index, false, None)?;
         if !outcome.is_done() {
             self.imported.tags.push(ImportedTag { image: name(&image), digest, outcome });
         }

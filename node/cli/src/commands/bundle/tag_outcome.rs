@@ -6,6 +6,7 @@ use proto::bundle::BundledImage;
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::referrer_list::{TagChange, compare};
+use proto::route::Route;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -69,14 +70,16 @@ pub(super) fn find_digest(
     }
 }
 
-/// Moves a tag, unless it was also moved in the target registry.
+/// Moves a tag, unless it was also moved in the target registry, or a change after that of `route` has set it there.
 pub(crate) fn move_tag(
     registry: &Registry,
     image: &BundledImage,
     tag: &Tag,
     manifest: &StoredManifest,
     force: bool,
+    route: Option<&Route>,
 ) -> Result<TagOutcome, ClientError> {
+    let route = route.filter(|_| !force && registry.knows_routes);
     let mut current = find_digest(registry, &image.repository, &Reference::Tag(tag.clone()))?;
     for _ in 0..MAX_ATTEMPTS {
         let may_be_list = image.is_attached();
@@ -90,13 +93,19 @@ pub(crate) fn move_tag(
                 outcome = TagOutcome::Moved { from: current };
             }
         }
-        if matches!(outcome, TagOutcome::Same | TagOutcome::Conflict { .. }) {
-            return Ok(outcome);
+        let mut expected = current;
+        match outcome {
+            // This condition fails, unless the registry finds that an earlier bundle has set the tag.
+            TagOutcome::Conflict { current } if route.is_some() && !may_be_list => {
+                (outcome, expected) = (TagOutcome::Moved { from: current }, Some(image.digest));
+            }
+            TagOutcome::Same | TagOutcome::Conflict { .. } => return Ok(outcome),
+            _ => {}
         }
         let manifest = joined.as_ref().unwrap_or(manifest);
         let put = |manifest: &StoredManifest| {
             let digest = Digest::of(image.digest.algorithm(), &manifest.bytes);
-            registry.put_tag(&image.repository, (tag, &digest), manifest, current)
+            registry.put_tag(&image.repository, (tag, &digest), manifest, expected, route)
         };
         let mut result = put(manifest)?;
         // Some registries refuse a list with a deleted entry.
@@ -107,8 +116,18 @@ pub(crate) fn move_tag(
             result = put(&shorter)?;
         }
         match result {
+            TagResult::Done
+                if route.is_some()
+                    && current.is_some()
+                    && find_digest(registry, &image.repository, &Reference::Tag(tag.clone()))? == current =>
+            {
+                return Ok(TagOutcome::Refused { reason: "a later bundle has set it".to_owned() });
+            }
             TagResult::Done => return Ok(outcome),
             TagResult::Refused(reason) => return Ok(TagOutcome::Refused { reason }),
+            TagResult::Changed(Some(now)) if expected != current => {
+                return Ok(TagOutcome::Conflict { current: now });
+            }
             TagResult::Changed(now) => current = now,
         }
     }

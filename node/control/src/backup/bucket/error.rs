@@ -37,6 +37,11 @@ pub enum BucketBackupError {
          another prefix"
     )]
     NoRecoveryKey,
+    #[error(
+        "the backup {0} has a later recovery key than this cluster, so nothing is written or deleted: give that key to \
+         `shoal bucket update` or `shoal backup update`, with --recovery-key-file"
+    )]
+    ReplacedKey(String),
     #[error("the schedule was changed, or another node makes the backup now")]
     Superseded,
 }

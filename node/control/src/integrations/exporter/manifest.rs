@@ -1,9 +1,10 @@
 //! Stores manifests in the other registry. Fallback tags there move only if no signature is lost.
 
 use bytes::Bytes;
+use cluster_core::state::image::order::Outgoing;
 use outgoing::{RegistryClient, RemoteError};
 use proto::digest::Digest;
-use proto::image_manifests::{ImageManifest, is_own_tag};
+use proto::image_manifests::is_own_tag;
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
 use store::StoredManifest;
@@ -13,26 +14,34 @@ use store::StoredManifest;
 pub(super) async fn store_manifest(
     remote: &RegistryClient,
     repository: &RepositoryName,
-    manifest: &ImageManifest,
+    manifest: &Outgoing,
     StoredManifest { record, content }: StoredManifest,
     replaced: &[(Tag, Digest)],
 ) -> Result<Option<Tag>, RemoteError> {
     let (media_type, content) = (record.media_type.as_str(), Bytes::from(content));
-    let (fallback_tags, tags): (Vec<&Tag>, Vec<&Tag>) =
-        manifest.tags.iter().partition(|tag| !is_own_tag(tag, &manifest.digest));
-    let mut names: Vec<Reference> = tags.into_iter().cloned().map(Reference::Tag).collect();
+    let (fallback_tags, tags): (Vec<_>, Vec<_>) =
+        manifest.tags.iter().partition(|(tag, _)| !is_own_tag(tag, &manifest.digest));
+    let mut names: Vec<_> =
+        tags.into_iter().map(|(tag, route)| (Reference::Tag(tag.clone()), route)).collect();
     // A list of referrers is stored only under its tag, by which clients find it. Some registries refuse a list that
     // names deleted manifests. Under a tag these entries can be left out, but under a digest the content cannot change.
     if names.is_empty() && (fallback_tags.is_empty() || media_type != OCI_INDEX) {
-        names.push(Reference::Digest(manifest.digest));
+        names.push((Reference::Digest(manifest.digest), &manifest.route));
     }
-    for name in names {
-        remote.put_manifest(repository, &name, media_type, content.clone(), Some(record.age_ms())).await?;
+    for (name, route) in names {
+        remote
+            .with_route(route)
+            .put_manifest(repository, &name, media_type, content.clone(), Some(record.age_ms()))
+            .await?;
     }
     let mut conflicting = None;
-    for tag in fallback_tags {
+    for (tag, route) in fallback_tags {
         let replaces = replaced.iter().find(|(name, _)| name == tag).map(|(_, list)| *list);
-        if !remote.put_attached_manifest(repository, tag, media_type, content.clone(), replaces).await? {
+        if !remote
+            .with_route(route)
+            .put_attached_manifest(repository, tag, media_type, content.clone(), replaces)
+            .await?
+        {
             conflicting = Some(tag.clone());
         }
     }

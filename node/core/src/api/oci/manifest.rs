@@ -5,6 +5,7 @@ use auth::AuthMethod;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use cluster_core::command::Author;
 use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::ImageIdentifier;
 use proto::digest::{Algorithm, Digest};
@@ -12,6 +13,7 @@ use proto::image_manifests::{FIRST_PUSHED_HEADER, is_own_tag};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
+use proto::route::{ROUTE_HEADER, RouteError};
 use runtime::telemetry::metrics::OperationLabels;
 use serde_json::json;
 use store::cache_rule::is_excluded_from_cache;
@@ -164,7 +166,7 @@ pub(super) async fn put(
         return Err(OciError::new(Code::DigestInvalid, "the manifest does not match the digest in the URL"));
     }
     let (subject, warnings) = (manifest.subject, manifest.warnings.clone());
-    let (content, by) = (content.to_vec(), request.author());
+    let (content, by) = (content.to_vec(), author(request)?);
     let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
     let (upstreams, repository) = (request.state.images.upstreams(), request.repository(name));
     let completed = images::complete_for_push(upstreams, &request.actor(), &repository, &put).await;
@@ -192,6 +194,13 @@ pub(super) async fn put(
         reply::warn(&mut response, warning);
     }
     Ok(response)
+}
+
+/// Returns the author of a push or a deletion, with the route that an export or a bundle names.
+fn author(request: &OciRequest<'_>) -> OciResult<Author> {
+    let route = request.header(HeaderName::from_static(ROUTE_HEADER))?.map(str::parse).transpose();
+    let route = route.map_err(|error: RouteError| OciError::bad_request(error.to_string()))?;
+    Ok(Author { route, ..request.author() })
 }
 
 fn first_pushed_ms(request: &OciRequest<'_>) -> OciResult<Option<u64>> {
@@ -266,7 +275,7 @@ pub(super) async fn delete(
     name: &RepositoryName,
     reference: Reference,
 ) -> OciResult {
-    let (repository, by) = (request.repository(name), request.author());
+    let (repository, by) = (request.repository(name), author(request)?);
     let store = request.state.images.store();
     let (deletion, is_by_digest) = match reference {
         Reference::Tag(tag) => (Deletion::Tag(tag), false),

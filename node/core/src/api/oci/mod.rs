@@ -40,10 +40,14 @@ use std::time::Instant;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::HeaderName;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::{any, get, post};
+use cluster::ReadError;
+use cluster_core::state::image::order::registry_mark;
+use proto::route::REGISTRY_HEADER;
 
 use edge::EdgeRoute;
 use error::{Code, OciError, OciResult};
@@ -156,10 +160,18 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
     result
 }
 
+fn root(request: &OciRequest<'_>) -> OciResult {
+    let reader = request.state.images.store().metadata().read_local()?;
+    let mark = registry_mark(&reader, &request.registry_id).map_err(ReadError::from)?;
+    let mut response = reply::json(StatusCode::OK, "{}".into());
+    reply::append_header(&mut response, HeaderName::from_static(REGISTRY_HEADER), &mark);
+    Ok(response)
+}
+
 /// The large futures are boxed. Otherwise each read of a manifest would allocate and copy the memory of the largest.
 async fn execute(request: &OciRequest<'_>, operation: Operation, body: Body) -> OciResult {
     match operation {
-        Operation::Base => Ok(reply::json(StatusCode::OK, "{}".into())),
+        Operation::Base => root(request),
         Operation::Catalog => Box::pin(catalog::list(request)).await,
         Operation::Extensions(name) => {
             let mut response = reply::json(StatusCode::OK, r#"{"extensions":[]}"#.into());
