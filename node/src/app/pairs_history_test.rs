@@ -107,7 +107,7 @@ async fn old_images_that_arrive_late_displace_no_newer_ones(node: Node<'_>) {
     let id = node.id("late/sent");
     node.push_releases(&id, &["v4"]).await;
     for (first_pushed_ms, tag) in [(1, "v1"), (2, "v2"), (3, "v3")] {
-        let provenance = Provenance { source: Source::Push, first_pushed_ms: Some(first_pushed_ms) };
+        let provenance = Provenance { first_pushed_ms: Some(first_pushed_ms), ..Source::Push.into() };
         node.push(&id, &Release::new(tag), tag, provenance).await;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }

@@ -103,7 +103,7 @@ pub enum PutSource<'a> {
 impl PutSource<'_> {
     pub(crate) fn provenance(self, by: &Author) -> Provenance {
         match self {
-            Self::Oci { first_pushed_ms, .. } => Provenance { source: Source::Push, first_pushed_ms },
+            Self::Oci { first_pushed_ms, .. } => Provenance { first_pushed_ms, ..Source::Push.into() },
             Self::Cluster if by.name == OWN_AUTHOR => Source::Cluster.into(),
             Self::Ecr | Self::Cluster | Self::Trash => Source::Push.into(),
             Self::Copy(provenance) => provenance.clone(),

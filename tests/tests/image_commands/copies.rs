@@ -296,3 +296,18 @@ fn a_repository_is_moved_and_bundled_with_the_ages_of_its_images() {
         assert_eq!(json(node, &["image", "show", "prod/app:v1"])["first_pushed_ms"], pushed_ms);
     }
 }
+
+#[test]
+fn a_copy_adds_a_signature_under_an_immutable_tag_and_a_client_does_not() {
+    let (node, signatures) = (node(), [(); 3].map(|()| unique_bytes(10)));
+    let (root, signatures) = (node.root(), signatures.each_ref().map(Vec::as_slice));
+    run(&node, &["repo", "create", "prod/app", "--immutable-tags"]);
+    let tag = format!("{}.sig", root.push_image("team/app", "1").digest.replace(':', "-"));
+    for (count, release) in [(1, "prod/app:1-rc"), (2, "prod/app:1")] {
+        let list = root.push_layers("team/app", Some(&tag), b"{}", &signatures[..count]);
+        run(&node, &["image", "copy", "team/app:1", release]);
+        assert_eq!(root.get(format!("/v2/prod/app/manifests/{tag}")).send().json(), list);
+    }
+    let longer = json_bytes(&root.push_layers("prod/app", None, b"{}", &signatures));
+    root.put_manifest("prod/app", &tag, media_type::IMAGE, &longer).assert_error(400, "TAG_INVALID");
+}

@@ -43,11 +43,13 @@ pub struct Provenance {
     pub source: Source,
     /// Time of the first push anywhere. `None`: this is the first push.
     pub first_pushed_ms: Option<u64>,
+    /// Its fallback tags may move although they are immutable: a copy adds signatures, or repeats their withdrawal.
+    pub replaces_list: bool,
 }
 
 impl From<Source> for Provenance {
     fn from(source: Source) -> Self {
-        Self { source, first_pushed_ms: None }
+        Self { source, first_pushed_ms: None, replaces_list: false }
     }
 }
 

@@ -113,7 +113,7 @@ oneof!(Condition = ConditionKind in Condition {
 });
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });
 message!(ImportImage = ImportImage { manifest, import, pushed_ms, last_pull_ms });
-message!(Provenance = Provenance { source, first_pushed_ms });
+message!(Provenance = Provenance { source, first_pushed_ms, replaces_list });
 message!(AssignToCache = AssignToCache { repository, digests, cache, adopts });
 message!(Pull = Pull { repository, digest, at_ms });
 message!(RecordReplica = RecordReplica { repository, digest, to, failure, backfill });

@@ -164,7 +164,7 @@ async fn copy_last(
             return Ok(copied);
         }
     }
-    copy_manifest(upstreams, copy, (image.digest, copy.source()), tags, None, &stored).await
+    copy_manifest(upstreams, copy, (image.digest, copy.source().into()), tags, None, &stored).await
 }
 
 /// Copies a manifest that belongs to the image, unless the target repository has it.
@@ -211,7 +211,7 @@ async fn try_to_copy_part(
     if !is_copied || !tags.new.is_empty() {
         let condition = Some(Condition::IfNoneMatchAny);
         let copied =
-            copy_manifest(upstreams, copy, (part.digest, copy.source()), tags.new, condition, &stored)
+            copy_manifest(upstreams, copy, (part.digest, copy.source().into()), tags.new, condition, &stored)
                 .await?;
         if copied.is_err() {
             return Ok(copied);
@@ -225,8 +225,9 @@ async fn try_to_copy_part(
         let digest = Digest::of(Algorithm::Sha256, &list.manifest.content);
         let condition = Some(Condition::IfMatch(vec![list.replaces]));
         // It also has signatures that were made in the target, so no replication may replace it.
+        let provenance = Provenance { replaces_list: true, ..Source::Push.into() };
         let copied =
-            copy_manifest(upstreams, copy, (digest, Source::Push), vec![list.tag], condition, &list.manifest)
+            copy_manifest(upstreams, copy, (digest, provenance), vec![list.tag], condition, &list.manifest)
                 .await?;
         if copied.is_err() {
             return Ok(copied);
@@ -234,8 +235,9 @@ async fn try_to_copy_part(
     }
     if !tags.movable.is_empty() {
         let condition = Some(Condition::IfMatch(tags.replaceable));
+        let provenance = Provenance { replaces_list: true, ..copy.source().into() };
         let copied =
-            copy_manifest(upstreams, copy, (part.digest, copy.source()), tags.movable, condition, &stored)
+            copy_manifest(upstreams, copy, (part.digest, provenance), tags.movable, condition, &stored)
                 .await?;
         if copied.is_err() {
             return Ok(copied);
@@ -248,7 +250,7 @@ async fn try_to_copy_part(
 async fn copy_manifest(
     upstreams: &Upstreams,
     copy: &ImageCopy<'_>,
-    (digest, source): (Digest, Source),
+    (digest, provenance): (Digest, Provenance),
     mut tags: Vec<Tag>,
     condition: Option<Condition>,
     stored: &StoredManifest,
@@ -270,7 +272,7 @@ async fn copy_manifest(
         }
     }
     let first_pushed_ms = (copy.kind != CopyKind::Promotion).then(|| stored.record.age_ms());
-    let provenance = Provenance { source, first_pushed_ms };
+    let provenance = Provenance { first_pushed_ms, ..provenance };
     loop {
         let (manifest, content, by) = (stored.parse()?, stored.content.clone(), copy.by.clone());
         // Without tags, the condition would apply to the manifest itself.

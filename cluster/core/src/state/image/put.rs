@@ -165,7 +165,9 @@ pub(super) fn put_manifest<V: ViewMut>(
         put.blobs.extend(linked.map(|(_, blob)| (*layer, blob.size)));
     }
     let stored = manifest(view, &put.repository, &put.digest)?;
-    if let Some(refusal) = check_push(view, &put, stored.is_some())? {
+    let replaces_list = context.entry_level >= format_level::ROUTES
+        && provenance.as_ref().is_some_and(|provenance| provenance.replaces_list);
+    if let Some(refusal) = check_push(view, &put, stored.is_some(), replaces_list)? {
         return Ok(refusal);
     }
     if repository::repository(view, &put.repository)?.is_none() {
@@ -222,7 +224,9 @@ pub(in crate::state) fn check_tags<V: View>(
     context: ApplyContext,
     put: &PutManifest,
 ) -> StateResult<Option<Response>, V> {
-    if let Some(refusal) = check_push(view, put, manifest(view, &put.repository, &put.digest)?.is_some())? {
+    if let Some(refusal) =
+        check_push(view, put, manifest(view, &put.repository, &put.digest)?.is_some(), false)?
+    {
         return Ok(Some(refusal));
     }
     let is_over = matches!(tag_quota::check(view, put, context.cluster_level)?, TagCheck::OverQuota);
@@ -230,7 +234,12 @@ pub(in crate::state) fn check_tags<V: View>(
 }
 
 /// Makes all checks of a push, before anything is changed.
-fn check_push<V: View>(view: &V, put: &PutManifest, exists: bool) -> StateResult<Option<Response>, V> {
+fn check_push<V: View>(
+    view: &V,
+    put: &PutManifest,
+    exists: bool,
+    replaces_list: bool,
+) -> StateResult<Option<Response>, V> {
     let id = &put.repository;
     if let Some(condition) = &put.condition {
         let mut targets = Vec::new();
@@ -263,15 +272,15 @@ fn check_push<V: View>(view: &V, put: &PutManifest, exists: bool) -> StateResult
     if !wrong_size.is_empty() {
         return Ok(Some(Response::SizeMismatch(wrong_size.into_iter().collect())));
     }
-    Ok(immutable_tag(view, put)?.map(|tag| Response::TagImmutable { tag }))
+    Ok(immutable_tag(view, put, replaces_list)?.map(|tag| Response::TagImmutable { tag }))
 }
 
 /// Returns the first tag that points to another manifest and may not be moved.
-fn immutable_tag<V: View>(view: &V, put: &PutManifest) -> StateResult<Option<Tag>, V> {
+fn immutable_tag<V: View>(view: &V, put: &PutManifest, replaces_list: bool) -> StateResult<Option<Tag>, V> {
     let Some(record) = repository::repository(view, &put.repository)? else {
         return Ok(None);
     };
-    for name in &put.tags {
+    for name in put.tags.iter().filter(|name| !replaces_list || is_own_tag(name, &put.digest)) {
         if record.settings.mutability.mode_for(name) == TagMutability::Immutable
             && tag::tag(view, &put.repository, name)?.is_some_and(|stored| stored.digest != put.digest)
         {

@@ -132,7 +132,7 @@ fn the_trash_keeps_sources_and_the_age_and_an_age_is_never_in_the_future() {
     let mut view = cluster(KEEPING);
     let replica = Source::Replica(Some(id("a").registry));
     for (content, first_pushed_ms) in [("old", 2), ("future", 99)] {
-        let provenance = Provenance { source: replica.clone(), first_pushed_ms: Some(first_pushed_ms) };
+        let provenance = Provenance { first_pushed_ms: Some(first_pushed_ms), ..replica.clone().into() };
         at(&mut view, 5, put(manifest("a", content, &[], &[content]), PushRules::Oci, Some(provenance)));
     }
     push(&mut view, 6, manifest("a", "old", &[], &["prod"]));

@@ -21,7 +21,7 @@ pub(super) struct FallbackTags {
     pub(super) new: Vec<Tag>,
     /// Tags that move to the copy.
     pub(super) movable: Vec<Tag>,
-    /// Manifests to which `movable` point now. The copied manifest has all of their entries.
+    /// Manifests to which `movable` point now.
     pub(super) replaceable: Vec<Digest>,
     /// Lists with the entries of both repositories, to be stored after the copy.
     pub(super) joined: Vec<JoinedList>,
