@@ -53,6 +53,19 @@ impl ReplicationRules {
         self.0.iter().flat_map(|rule| rule.destinations.iter().cloned()).collect()
     }
 
+    /// Returns the destinations that get deletions, each with a prefix of the repositories concerned.
+    pub fn deleting(&self) -> BTreeSet<(&RegistryId, &str)> {
+        let mut found = BTreeSet::new();
+        for rule in self.0.iter().filter(|rule| rule.deletes) {
+            for prefix in
+                rule.prefixes.iter().map(String::as_str).chain(rule.prefixes.is_empty().then_some(""))
+            {
+                found.extend(rule.destinations.iter().map(|to| (to, prefix)));
+            }
+        }
+        found
+    }
+
     /// Returns the changes of a repository that are replicated to the registry `to`, by all rules together. A prefix
     /// need not end at a slash.
     pub fn replicated_changes(&self, name: &RepositoryName, to: &RegistryId) -> Option<ReplicatedChanges> {

@@ -163,6 +163,7 @@ impl Node {
         let cluster_clock = authenticator.tokens.clock.clone();
         let problems = Arc::new(ProblemMonitor::new(
             gates.clone(),
+            authorizer.clone(),
             readiness.clone(),
             cluster_clock.clone(),
             metrics.problems.clone(),

@@ -17,7 +17,8 @@ use crate::text::{consists_of, shorten};
 const MAX_ACTION: usize = 257;
 
 /// Actions of `ecr` that policies can name, but that are not operations of the API.
-const PERMISSIONS: [&str; 3] = ["BatchImportUpstreamImage", "GetImageCopyStatus", "ReplicateImage"];
+const PERMISSIONS: [&str; 4] =
+    ["BatchImportUpstreamImage", "GetImageCopyStatus", "ReplicateImage", "ReplicateImageDelete"];
 
 static ECR: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| [operations(Service::Ecr), PERMISSIONS.to_vec()].concat());
@@ -162,9 +163,9 @@ mod tests {
 
     #[test]
     fn actions_are_those_of_the_specification() {
-        // 58 operations of the API reference without ListImageReferrers, plus three permissions and four backfill
+        // 58 operations of the API reference without ListImageReferrers, plus four permissions and four backfill
         // operations.
-        assert_eq!((ECR.len(), ECR_PUBLIC.len()), (64, 23));
+        assert_eq!((ECR.len(), ECR_PUBLIC.len()), (65, 23));
         for good in ["ecr:BatchGetImage", "ecr:ReplicateImage", "ecr-public:PutImage", "iam:PassRole"] {
             assert_eq!(good.parse::<ActionName>().unwrap().to_string(), good);
         }

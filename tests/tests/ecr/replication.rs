@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tests::Server;
+use tests::advice::{wait_for_problem, wait_for_solution};
 use tests::amazon::{access_key, access_key_of};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::{image, json_bytes, media_type, sha256, unique_bytes};
@@ -76,10 +77,10 @@ fn destination(region: &str, account: &str) -> Value {
 }
 
 /// Lets the other account's registry policy allow the replication.
-fn allow_replication(ground: &Fixture) {
+fn allow_replication(ground: &Fixture, more: &[&str]) {
     let policy = json!({ "Version": "2012-10-17", "Statement": [{
         "Sid": "in", "Effect": "Allow", "Principal": { "AWS": "arn:aws:iam::000000000000:root" },
-        "Action": ["ecr:ReplicateImage", "ecr:CreateRepository"],
+        "Action": ([&["ecr:ReplicateImage", "ecr:CreateRepository"], more].concat()),
         "Resource": format!("arn:aws:ecr:us-east-1:{OTHER}:repository/*"),
     }] });
     ground.call(&ground.other, "PutRegistryPolicy", &json!({ "policyText": policy.to_string() }));
@@ -122,7 +123,7 @@ fn images_go_one_hop_where_the_rules_say_and_so_do_their_deletions() {
         .send_until_available()
         .assert_error(404, "MANIFEST_UNKNOWN");
 
-    allow_replication(&ground);
+    allow_replication(&ground, &[]);
     let next = root.push_image("production/app", "v1");
     let both = [("eu-west-1", "COMPLETE", None), ("us-east-1", "COMPLETE", None)];
     ground.wait_for_statuses("production/app", &next.digest, &both);
@@ -191,7 +192,7 @@ fn an_image_that_is_replicated_after_a_failure_gets_all_its_tags() {
     ground.replicate(&ground.own, &json!([{ "destinations": [destination("us-east-1", OTHER)] }]));
     let app = root.push_image("prod/app", "v1");
     ground.wait_for_statuses("prod/app", &app.digest, &[("us-east-1", "FAILED", Some("AccessDenied"))]);
-    allow_replication(&ground);
+    allow_replication(&ground, &[]);
     root.put_image("prod/app", "stable", &app.manifest);
     ground.wait_for_statuses("prod/app", &app.digest, &[("us-east-1", "COMPLETE", None)]);
     let there = ground.call(&ground.other, "DescribeImages", &json!({ "repositoryName": "prod/app" }));
@@ -263,4 +264,55 @@ fn a_replica_that_is_tagged_or_protected_in_its_region_stays_whole() {
         assert!(europe.has_manifest("app", name), "{name}");
     }
     assert_eq!(["in-production", "tagged"].map(|tag| europe.has_manifest("app", tag)), [true, false]);
+}
+
+#[test]
+fn another_account_loses_images_only_if_its_policy_allows_deletions() {
+    let ground = Fixture::new();
+    let rule = json!({ "destinations": [destination("us-east-1", OTHER)], "deleteReplication": { "enabled": true } });
+    ground.replicate(&ground.own, &json!([rule]));
+    let push = |tag| {
+        let digest = ground.node().root().push_image("app", tag).digest;
+        ground.wait_for_statuses("app", &digest, &[("us-east-1", "COMPLETE", None)]);
+        digest
+    };
+    let delete = |tag| {
+        _ = ground.node().root().delete(format!("/v2/app/manifests/{}", push(tag))).send().assert_status(202)
+    };
+    let is_there = |tag| {
+        ground
+            .call(&ground.other, "ListImages", &json!({ "repositoryName": "app" }))
+            .to_string()
+            .contains(tag)
+    };
+    allow_replication(&ground, &[]);
+    delete("first");
+    // Once this image counts as complete, the job has passed the deletion.
+    push("v1");
+    assert!(is_there("first"));
+    assert!(
+        wait_for_problem(ground.node(), "deletions-denied").to_string().contains("ecr:ReplicateImageDelete")
+    );
+    allow_replication(&ground, &["ecr:ReplicateImageDelete"]);
+    wait_for_solution(ground.node(), "deletions-denied");
+    delete("second");
+    wait_until("the deletion to arrive", CLUSTER_TIMEOUT, || !is_there("second"));
+}
+
+#[test]
+fn a_signature_that_the_source_withdraws_goes_from_an_immutable_replica() {
+    let ground = Fixture::new();
+    let rule = json!({ "destinations": [destination("eu-west-1", "000000000000")], "deleteReplication": { "enabled": true } });
+    ground.replicate(&ground.own, &json!([rule]));
+    let immutable = json!({ "repositoryName": "app", "imageTagMutability": "IMMUTABLE" });
+    ground.call(&ground.own.clone().in_region("eu-west-1"), "CreateRepository", &immutable);
+    let (root, europe) = (ground.node().root(), ground.in_region("eu-west-1", 0));
+    let tag = format!("{}.sig", root.push_image("app", "v1").digest.replace(':', "-"));
+    for count in [2, 1] {
+        let list = root.push_signatures("app", &tag, &[b"kept".as_slice(), b"withdrawn"][..count]);
+        wait_until("the list to arrive", CLUSTER_TIMEOUT, || {
+            let copy = europe.get(format!("/v2/app/manifests/{tag}")).send();
+            copy.status == 200 && copy.json() == list
+        });
+    }
 }

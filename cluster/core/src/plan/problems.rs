@@ -15,6 +15,7 @@ mod network;
 mod node;
 mod password;
 mod problem;
+mod replication;
 mod robot;
 mod scanning;
 mod set_aside;
@@ -28,6 +29,7 @@ pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, release_problem, re
 pub use facts::{ClusterFacts, FailedJob, ObservedNode, ScheduledBackups};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
+pub use replication::DeniedDeletions;
 pub use robot::{ExpiringRobot, needs_warning};
 pub use scanning::{FailedSource, ScanGate, ScanningFacts};
 pub use set_aside::{IncompleteImport, SetAside};
@@ -45,6 +47,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(login::refused_logins(&facts.nodes));
     problems.extend(facts.set_aside.iter().map(set_aside::set_aside));
     problems.extend(facts.incomplete_imports.iter().map(set_aside::incomplete_import));
+    problems.extend(facts.denied_deletions.iter().map(replication::denied_deletions));
     problems.extend(facts.stopped_caches.iter().map(cache::deletions_stopped));
     problems.extend(cache::full(&facts.nodes));
     problems.extend(cache::stuck_tags(&facts.nodes));

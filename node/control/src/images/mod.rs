@@ -145,7 +145,7 @@ async fn refuse_move_to_replica(control: &Control, from: &RepositoryId, to: &Rep
     if from.name != to.name || from.registry == to.registry {
         return Ok(());
     }
-    let rules = replication::steps::rules(&control.metadata.read().await?, &from.registry)?;
+    let rules = replication::rules::rules(&control.metadata.read().await?, &from.registry)?;
     let changes = rules.replicated_changes(&from.name, &to.registry);
     if changes.is_some_and(|changes| changes != ReplicatedChanges::Pushes) {
         return Err(Error::conflict(

@@ -3,6 +3,7 @@
 //!
 //! Every full node checks regularly, but only the leader writes log lines about problems.
 
+use auth::authorizer::Authorizer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,6 +33,7 @@ use crate::backup::CurrentSchedule;
 use crate::edges::reports::Fleet;
 use crate::nodes::readiness::ReadinessMonitor;
 use crate::nodes::state_counts::StateCounts;
+use crate::replication::admission::denied_deletions;
 use crate::scans::readiness::scanning_facts;
 
 /// Time between two checks. Longer with many full nodes, because each check asks all full nodes.
@@ -41,6 +43,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct ProblemMonitor {
     gates: Gates,
+    authorizer: Arc<Authorizer>,
     pub fleet: Fleet,
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
@@ -60,6 +63,7 @@ pub struct ProblemMonitor {
 impl ProblemMonitor {
     pub fn new(
         gates: Gates,
+        authorizer: Arc<Authorizer>,
         readiness: Arc<ReadinessMonitor>,
         clock: Arc<ClusterClock>,
         metrics: ProblemMetrics,
@@ -67,6 +71,7 @@ impl ProblemMonitor {
     ) -> Self {
         let monitor = Self {
             gates,
+            authorizer,
             fleet,
             readiness,
             clock,
@@ -181,6 +186,7 @@ impl ProblemMonitor {
             blobs: counts.blobs,
             failed_jobs: counts.failed_jobs.clone(),
             set_aside: counts.set_aside.clone(),
+            denied_deletions: denied_deletions(&self.authorizer, &reader)?,
             stopped_caches: counts.stopped_caches.clone(),
             incomplete_imports: counts.incomplete_imports.clone(),
             paused_by_restore: counts.paused_by_restore.clone(),

@@ -21,7 +21,8 @@ use store::RegistryError;
 use store::tagged_images::{TaggedImage, images};
 
 use super::JobContext;
-use super::steps::{Replication, rules};
+use super::rules::rules;
+use super::steps::Replication;
 use crate::documents::Document as _;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
@@ -71,7 +72,7 @@ pub(crate) async fn run(
     progress.total.store(counts.total, Relaxed);
     let replication = Replication {
         upstreams: context.images.upstreams(),
-        admission: context,
+        authorizer: &context.authorizer,
         source: from,
         target: &to,
         rules,
@@ -113,7 +114,7 @@ pub(crate) async fn run(
 
 /// Copies an image. Returns the reason if it cannot be copied.
 async fn copy<'i>(
-    replication: &Replication<'_, JobContext>,
+    replication: &Replication<'_>,
     image: &'i TaggedImage,
     ticket: PushTicket,
 ) -> Result<(&'i TaggedImage, Option<String>), RegistryError> {

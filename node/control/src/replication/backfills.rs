@@ -14,7 +14,7 @@ use proto::replication::{Backfill, BackfillStatus};
 use proto::settings::DocumentId;
 use runtime::telemetry::request_id::RequestId;
 
-use super::steps::rules;
+use super::rules::rules;
 use crate::documents::{Document, Stored, refused, stored_as_json};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, DocumentRefusal, Error, Result};

@@ -15,7 +15,7 @@ use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::steps::rules;
+use super::rules::rules;
 use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::names::read_image;
 use crate::{Control, Error, Result};

@@ -4,21 +4,20 @@
 //! The job reads the events of the registry, and saves its position only after it has replicated them. So events may be
 //! replicated again after a crash, which changes nothing.
 
+pub(crate) mod admission;
 pub(crate) mod backfill;
 pub mod backfills;
 pub mod configuration;
 mod deletion;
+pub(crate) mod rules;
 pub(crate) mod steps;
 
 use std::sync::Arc;
 
 use auth::Authenticator;
 use auth::authorizer::Authorizer;
-use cluster_core::access::{Caller, Permission, Resource};
-use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection, is_replicated, steps};
 use cluster_core::record::Job;
-use cluster_core::state;
 use copies::holdings::HoldingsService;
 use futures::{StreamExt as _, TryStreamExt};
 use node_core::images::Images;
@@ -30,7 +29,8 @@ use crate::job_run::error::JobError;
 use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::push_order::PushOrder;
-use steps::{Admission, Replication, rules};
+use rules::rules;
+use steps::Replication;
 
 const MAX_CONCURRENT_IMAGES: usize = 8;
 
@@ -43,33 +43,6 @@ pub struct JobContext {
     pub authenticator: Arc<Authenticator>,
     /// Finds out which files and uploads the nodes have.
     pub holdings: HoldingsService,
-}
-
-impl Admission for JobContext {
-    /// Registries of the same account trust each other. Otherwise the policy of the destination registry decides.
-    fn admits(&self, from: &RegistryId, to: &RepositoryId) -> Result<bool, RegistryError> {
-        if from.account == to.registry.account {
-            return Ok(true);
-        }
-        let reader = self.images.store().metadata().read_local()?;
-        let exists = state::repository::repository(&reader, to)?.is_some();
-        let actions = if exists {
-            &["ecr:ReplicateImage"][..]
-        } else {
-            &["ecr:ReplicateImage", "ecr:CreateRepository"]
-        };
-        for action in actions {
-            let action = action.parse().map_err(|_| RegistryError::Unexpected)?;
-            let permission = Permission::for_operation(action, Resource::Repository(to.clone()));
-            let caller = Caller::Root(from.account.clone());
-            let decision =
-                self.authorizer.explain(&reader, caller, &permission, self.authorizer.time_conditions())?;
-            if !decision.is_some_and(|(is_allowed, _)| is_allowed) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
 }
 
 /// Processes the events of the registry `from` until there are no more for a while. First tries the images again that
@@ -100,7 +73,7 @@ async fn execute(
     let rules = rules(&context.images.store().metadata().read_local()?, source)?;
     let replication = &Replication {
         upstreams: context.images.upstreams(),
-        admission: context,
+        authorizer: &context.authorizer,
         source,
         target,
         rules,

@@ -1,11 +1,12 @@
 //! Replicates images to other registries of the cluster, by Amazon ECR's rules.
 
+use auth::authorizer::Authorizer;
 use cluster::StateReader;
 use cluster_core::command::image::{ImageCommand, RecordReplica};
 use cluster_core::command::{Author, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
-use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::record::Job;
 use cluster_core::state;
 use cluster_core::state::image::order::{Destination, Outgoing, Sender, place};
 use node_core::images::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags, copy_image};
@@ -23,21 +24,16 @@ use store::tagged_images::tags_pointing_to;
 use store::{ManifestRefusal, RefusableResult, RegistryError, RegistryResult as Result};
 use upstream::Upstreams;
 
+use super::admission::Admission;
 use super::deletion;
 use crate::dead_letter::{DeadLetters, Retry, Setback};
 use crate::lifecycle::plan::report_pulls_for_plan;
 use crate::push_order::PushTicket;
 
-/// Decides whether the owner of the target registry accepts images of another account.
-pub(crate) trait Admission: Sync {
-    /// Whether images of `from` may be replicated to `to`. Also covers the creation of `to` if it does not exist.
-    fn admits(&self, from: &RegistryId, to: &RepositoryId) -> Result<bool>;
-}
-
 /// Replication from one registry to another.
-pub(crate) struct Replication<'a, A> {
+pub(crate) struct Replication<'a> {
     pub(crate) upstreams: &'a Upstreams,
-    pub(crate) admission: &'a A,
+    pub(crate) authorizer: &'a Authorizer,
     pub(crate) source: &'a RegistryId,
     pub(crate) target: &'a RegistryId,
     pub(crate) rules: ReplicationRules,
@@ -45,16 +41,7 @@ pub(crate) struct Replication<'a, A> {
     pub(crate) backfill: Option<&'a DocumentId>,
 }
 
-/// Returns the current replication rules of a registry, or empty ones if it has none.
-pub(crate) fn rules(reader: &StateReader, registry: &RegistryId) -> Result<ReplicationRules> {
-    let (kind, id) = (RegistryDocument::Replication, DocumentId::singleton());
-    match state::document::document(reader, registry, kind, &id)? {
-        Some(document) => Ok(ReplicationRules::read(&document.text)?),
-        None => Ok(ReplicationRules::default()),
-    }
-}
-
-impl<A: Admission> Replication<'_, A> {
+impl Replication<'_> {
     /// Executes a replication step if the rules include it. Cancel safe and idempotent.
     ///
     /// # Errors
@@ -73,7 +60,11 @@ impl<A: Admission> Replication<'_, A> {
         if let Step::Copy { repository, digest, tags } = &step {
             return self.copy(repository, *digest, tags, &there, ticket).await.map(drop);
         }
-        if replicated_kinds == ReplicatedChanges::Pushes || !self.admission.admits(self.source, &there)? {
+        if replicated_kinds == ReplicatedChanges::Pushes {
+            return Ok(());
+        }
+        if !self.admission(&self.upstreams.store().metadata().read_local()?, &there).admits_deletions()? {
+            tracing::info!(?step, to = %self.target, "deletion not replicated: the target's policy lacks ecr:ReplicateImageDelete");
             return Ok(());
         }
         ticket.wait().await;
@@ -84,7 +75,8 @@ impl<A: Admission> Replication<'_, A> {
         loop {
             // The steps before this one must be visible, since they may have removed the image's tags.
             let reader = self.upstreams.store().metadata().read().await?;
-            let route = Sender::new(&reader, repository, &destination(&reader, &there)?)?.deletion(&step)?;
+            let route =
+                step.deletion_route(&Sender::new(&reader, repository, &destination(&reader, &there)?)?)?;
             let Some(route) = route else { return Ok(()) };
             let planned = tokio::task::block_in_place(|| deletion::command(&reader, &step, &there))?;
             drop(reader);
@@ -114,7 +106,10 @@ impl<A: Admission> Replication<'_, A> {
         if self.is_lost_where_it_came_from(repository, digest, target_repository)? {
             return Ok(Some("UnableToReplicate".to_owned()));
         }
-        let failure = if !self.admission.admits(self.source, target_repository)? {
+        let is_admitted = self
+            .admission(&self.upstreams.store().metadata().read_local()?, target_repository)
+            .admits_images()?;
+        let failure = if !is_admitted {
             let reason = "the policy of the target registry does not allow the replication";
             Some((("AccessDenied", Retry::Rarely), reason.to_owned()))
         } else {
@@ -219,6 +214,10 @@ impl<A: Admission> Replication<'_, A> {
             result = result.and(copy_image(self.upstreams, copy, ticket.previous.as_ref()).await?);
         }
         Ok(result)
+    }
+
+    fn admission<'b>(&'b self, reader: &'b StateReader, to: &'b RepositoryId) -> Admission<'b> {
+        Admission { authorizer: self.authorizer, reader, from: self.source, to }
     }
 
     fn author(&self, route: Route) -> Author {

@@ -33,6 +33,7 @@ pub struct ClusterFacts {
     pub failed_jobs: Vec<FailedJob>,
     pub set_aside: Vec<super::SetAside>,
     pub incomplete_imports: Vec<super::IncompleteImport>,
+    pub denied_deletions: Vec<super::DeniedDeletions>,
     pub stopped_caches: Vec<super::StoppedCache>,
     /// Names of the jobs that have waited since the cluster was restored.
     pub paused_by_restore: Vec<String>,

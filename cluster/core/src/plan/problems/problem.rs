@@ -42,6 +42,7 @@ pub enum ProblemKind {
     CacheDeletionsStopped,
     CacheFull,
     CoolDownStuck,
+    DeletionsDenied,
     RobotExpires,
     PasswordExpires,
     GateWithoutData,
@@ -53,7 +54,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 43] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -88,6 +89,7 @@ impl ProblemKind {
         Self::CacheDeletionsStopped,
         Self::CacheFull,
         Self::CoolDownStuck,
+        Self::DeletionsDenied,
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
@@ -103,7 +105,8 @@ impl ProblemKind {
         match self {
             Self::NoQuorum | Self::DamagedBlobs => Health::Failing,
             // Reminders: everything works as it was set up.
-            Self::RobotExpires
+            Self::DeletionsDenied
+            | Self::RobotExpires
             | Self::PasswordExpires
             | Self::GatePassesUnrated
             | Self::GatePassesUnsignedJson
@@ -149,6 +152,7 @@ impl ProblemKind {
             Self::CacheDeletionsStopped => "cache-deletions-stopped",
             Self::CacheFull => "cache-full",
             Self::CoolDownStuck => "cool-down-stuck",
+            Self::DeletionsDenied => "deletions-denied",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",
