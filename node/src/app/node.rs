@@ -279,7 +279,7 @@ impl Node {
             certificate.as_ref().and_then(|own| own.of_files().cloned()),
         ));
         runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
-        runner.start(CacheEviction::new(node, store.copies().clone(), config.cache_size, pins.clone()));
+        runner.start(CacheEviction::new(node, store, config.cache_size, pins.clone()));
         runner.start(Prefetch::new(node, images.clone(), pins, rollouts));
         runner.start(UpstreamPrefetch::new(upstreams.clone()));
         runner.start(CoolDownChecks::new(upstreams.clone()));
@@ -293,8 +293,9 @@ impl Node {
         let repair = Repair { metadata: metadata.clone(), copies, region_loss_bytes };
         runner.supervise("repair", |stop| repair.run(stop));
         runner.supervise("scrub", |stop| parts.scrub(config, scrub).run(stop));
-        runner
-            .supervise("dropped_files", |stop| dropped_files::delete(metadata.clone(), blobs.clone(), stop));
+        runner.supervise("dropped_files", |stop| {
+            dropped_files::delete(metadata.clone(), blobs.clone(), parts.outbox.clone(), stop)
+        });
         runner.supervise("registration", |stop| registration.run(stop));
         runner.supervise("root_password", |stop| root_password.run(config.data_dir.clone(), stop));
         runner.watch("audit_log", audit.ended.clone());

@@ -76,7 +76,9 @@ pub enum ManifestRefusal {
     )]
     SourceUnavailable(Tag),
     /// An edge cannot check this push alone.
-    #[error("this site is cut off from the cluster: push without conditions and with one tag at a time")]
+    #[error(
+        "this site is cut off from the cluster, or still delivers earlier pushes: push without conditions and with one tag at a time"
+    )]
     NeedsCluster,
 }
 

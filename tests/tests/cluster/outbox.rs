@@ -6,7 +6,7 @@ use tests::content::{self, media_type, sha256, unique_bytes};
 use tests::principal::{DEFAULT_ACCOUNT, allow, command_output, write_file};
 use tests::raw::HttpResponse;
 use tests::registry::Image;
-use tests::{Server, wait_until};
+use tests::{Server, clock, wait_until};
 
 const STORED_LOCALLY_WARNING: &str = "299 - \"stored at this site only\"";
 
@@ -314,4 +314,51 @@ fn an_outbox_neither_takes_nor_delivers_a_recalled_image() {
         listed(&edge)[0]["refused"].to_string().contains("malicious")
     });
     tag(&cluster.nodes[0], "team/app", "later").assert_error(404, "MANIFEST_UNKNOWN");
+}
+
+#[test]
+fn a_push_goes_behind_the_waiting_ones_and_a_delivery_sends_a_base_that_the_cluster_has_freed() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let clock_file = folder.path().join("clock");
+    clock::set(&clock_file, "+0");
+    let mut cluster = Cluster::start_with(1, |_, options| clock::use_clock_file(options, &clock_file));
+    let mut edge = edge(&mut cluster, "64MiB");
+    let base = cluster.nodes[0].root().push_image("team/app", "old");
+    assert_pulled(&edge, &base, "old", None);
+    // With a wrong login, the deliveries wait although the link is back.
+    let login = edge.options_mut().arguments.last().cloned().expect("the file of the login");
+    let token = std::fs::read(&login).expect("a login");
+    std::fs::write(&login, "nobody:wrong").expect("written");
+    kill_cluster(&mut cluster);
+    let first = Image::with_layer("team/app", base.layer.clone());
+    edge.root().push_blob("team/app", &first.config);
+    edge.root().put_image("team/app", "latest", &first.manifest);
+    edge.stop();
+    clock::set(&clock_file, "+2d");
+    restart_cluster(&mut cluster);
+    clock::use_clock_file(edge.options_mut(), &clock_file);
+    edge.restart();
+    let node = &cluster.nodes[0];
+    command_output(node, DEFAULT_ACCOUNT, &["image", "delete", "team/app:old", "--permanent", "--yes"]);
+    wait_until("the base to be freed", CLUSTER_TIMEOUT, || {
+        run_shoal(node, &["job", "run", "collection", "--wait"]);
+        tests::blob_files::blob_file(&node.data_dir(), &sha256(&base.layer)).is_none()
+    });
+    wait_until("the edge to be back", CLUSTER_TIMEOUT, || {
+        let response = edge.root().get("/v2/team/app/manifests/old").send();
+        response.status == 404 && response.header("warning").is_none()
+    });
+    edge.root().push_image("team/app", "latest");
+    let second = edge.root().push_image("team/app", "latest");
+    assert!(
+        run_shoal(&edge, &["edge", "outbox", "drop", &listed(&edge)[1]["id"].to_string()]).status.success()
+    );
+    edge.root().delete("/v2/team/app/manifests/latest").send().assert_error(503, "UNAVAILABLE");
+    edge.root().push_image("team/other", "v1");
+    assert_eq!(listed(&edge).len(), 2);
+
+    std::fs::write(&login, token).expect("written");
+    wait_until("the outbox to be empty", CLUSTER_TIMEOUT, || listed(&edge).is_empty());
+    assert_pulled(node, &first, &first.digest, None);
+    assert_pulled(node, &second, "latest", None);
 }

@@ -44,8 +44,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Drop { id, confirmation, options } => {
             confirmation.ask_if_terminal(&format!("Delete push {id} for good?"))?;
-            options
-                .delete(&format!("outbox/{id}"), |push: &OutboxPush| format!("{} was deleted\n", name(push)))
+            options.delete(&format!("outbox/{id}"), |push: &OutboxPush| {
+                format!("the push of {} was dropped\n", name(push))
+            })
         }
     }
 }

@@ -41,7 +41,7 @@ pub async fn retry(control: &Control, actor: &Actor, id: u64, request: RetryRequ
 #[boxed]
 pub async fn remove(control: &Control, actor: &Actor, id: u64) -> Result<OutboxPush> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    let push = require_outbox(control)?.remove(id).await?.ok_or(NO_PUSH)?;
+    let push = require_outbox(control)?.discard(id).await?.ok_or(NO_PUSH)?;
     tracing::info!(%push, "push of the outbox dropped");
     Ok(push_document(&push))
 }

@@ -2,7 +2,7 @@
 //!
 //! A collection drops blobs faster than a disk deletes files. So the drops wait in a queue, and files are deleted with
 //! pauses, because pushes sync to the same disk. After a crash or if the queue is full, the janitor deletes the
-//! remaining files.
+//! remaining files. So it does with those that the outbox of an edge still needs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use blobs::BlobStore;
 use cluster::{DroppedBlob, Metadata};
 use macros::boxed;
 use runtime::telemetry::log::error_chain;
+use store::outbox::Outbox;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio_util::sync::CancellationToken;
@@ -28,7 +29,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(20);
 
 /// Runs until `stop`. Cancel-safe.
 #[boxed]
-pub async fn delete(metadata: Metadata, blobs: BlobStore, stop: CancellationToken) {
+pub async fn delete(metadata: Metadata, blobs: BlobStore, outbox: Option<Outbox>, stop: CancellationToken) {
     let (mut drops, mut queue) = (metadata.dropped_blobs(), VecDeque::new());
     while let Some(received) = stop.run_until_cancelled(drops.recv()).await {
         match received {
@@ -39,6 +40,9 @@ pub async fn delete(metadata: Metadata, blobs: BlobStore, stop: CancellationToke
         while !queue.is_empty() && !stop.is_cancelled() {
             let started = Instant::now();
             for (digest, generation) in queue.drain(..queue.len().min(BATCH_SIZE)) {
+                if outbox.as_ref().is_some_and(|outbox| outbox.has_copy(&digest, generation)) {
+                    continue;
+                }
                 if let Err(error) = blobs.remove(&digest, generation).await {
                     tracing::warn!(
                         %digest, reason = %error_chain(&error),

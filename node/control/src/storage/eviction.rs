@@ -26,14 +26,14 @@ use cluster_core::state;
 use copies::bucket::HomeBucket;
 use copies::deltas::Deltas;
 use copies::exchange::Holders;
-use copies::service::CopyService;
 use futures::{StreamExt as _, stream};
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
-use store::RegistryError;
+use store::outbox::Outbox;
 use store::prefetch::PinnedBlobsCache;
+use store::{RegistryError, Store};
 use tokio::sync::broadcast::Receiver;
 
 use self::index::{CacheIndex, CopyKey};
@@ -66,6 +66,7 @@ pub struct CacheEviction {
     /// Maximum size in bytes, by default [`cache::default_limit`].
     limit: Option<u64>,
     pins: PinnedBlobsCache,
+    outbox: Option<Outbox>,
     drops: Receiver<Arc<DroppedBlob>>,
     /// `None`: the files were not listed yet.
     cache: Option<CacheState>,
@@ -140,7 +141,8 @@ impl PeriodicTask for CacheEviction {
 }
 
 impl CacheEviction {
-    pub fn new(node: NodeId, copies: CopyService, limit: Option<u64>, pins: PinnedBlobsCache) -> Self {
+    pub fn new(node: NodeId, store: &Store, limit: Option<u64>, pins: PinnedBlobsCache) -> Self {
+        let (copies, outbox) = (store.copies().clone(), store.outbox().cloned());
         let Holders { metadata, deltas, bucket, .. } = copies.fetches.connect().clone();
         let releases = Releases::new(node, metadata.clone(), bucket.clone());
         let (blobs, keepers) = (copies.blobs.clone(), Keepers::new(copies));
@@ -156,6 +158,7 @@ impl CacheEviction {
             keepers,
             limit,
             pins,
+            outbox,
             drops,
             cache: None,
         }
@@ -299,6 +302,8 @@ impl CacheEviction {
             };
             // Other copies go first.
             copy.is_pinned |= self.keepers.has_failed(&copy);
+            copy.is_pinned |=
+                self.outbox.as_ref().is_some_and(|outbox| outbox.has_copy(&file.digest, file.generation));
             index.insert((file.digest, file.generation), file.size, copy.keep_reason(self.node, &placement));
             copies.push(copy);
         }

@@ -23,18 +23,44 @@ impl Outbox {
             let Some(push) = outbox.index().pushes.get(&number).cloned() else { return Ok(None) };
             outbox.0.files.remove_push(number)?;
             let mut index = outbox.index();
-            index.pushes.remove(&number);
+            let returned = index.remove_push(number);
             // Only this push's blobs are removed: others may belong to a push whose manifest has not arrived yet.
             let released = index.remove_unneeded(|blob, _| {
                 blob.repository == push.repository && push.blobs.contains(&blob.copy().digest)
             });
             drop(index);
             outbox.remove_files(&released)?;
-            Ok(Some((push, released)))
+            Ok(Some((push, released, returned)))
         });
-        let Some((push, released)) = removed.await? else { return Ok(None) };
+        let Some((push, mut released, returned)) = removed.await? else { return Ok(None) };
+        for blob in returned {
+            let copy = blob.copy();
+            let record = state::blob::blob(&self.0.metadata.read_local()?, &copy.digest)?;
+            // The cluster had freed it. If the delivery has sent it again, the site must not download it.
+            if record.is_none_or(|record| record.generation != copy.generation)
+                && self.0.blobs.has_copy(&copy.digest, copy.generation).await.unwrap_or(false)
+            {
+                released.push(blob);
+            }
+        }
         self.free(&released).await;
         Ok(Some(push))
+    }
+
+    /// Like [`Self::remove`], for a push that was not delivered. The next push of its tag takes its place.
+    #[boxed]
+    pub async fn discard(&self, number: u64) -> Result<Option<QueuedPush>, OutboxError> {
+        let pushes = self.pushes();
+        let mut rest = pushes.iter().skip_while(|push| push.number != number);
+        if let Some(QueuedPush { repository, reference, digest, base, .. }) = rest.next()
+            && let Some(next) =
+                rest.find(|next| (&next.repository, &next.reference) == (repository, reference))
+            && next.base == Some(*digest)
+        {
+            let base = *base;
+            self.rewrite(next.number, move |next| QueuedPush { base, ..next }).await?;
+        }
+        self.remove(number).await
     }
 
     /// Marks a push as refused or, if `refused` is `None`, schedules it for another delivery. With `is_forced`, this

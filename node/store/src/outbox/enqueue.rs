@@ -24,6 +24,8 @@ const MAX_PUSHES: usize = 10_000;
 const MAX_BLOBS: usize = 100_000;
 /// Maximum number of blobs that all manifests together name.
 const MAX_BLOB_REFERENCES: usize = 500_000;
+/// Maximum number of copies that one push borrows, because the line of its file is limited. Images have far fewer layers.
+const MAX_BORROWED: usize = 1000;
 
 /// Fails if `needed` exceeds `allowed`. `records` names what is counted, for the error message.
 fn check_number(records: &'static str, needed: usize, allowed: usize) -> Result<(), OutboxError> {
@@ -106,6 +108,14 @@ impl Outbox {
             let blobs: BTreeSet<Digest> = own.map(|blob| blob.digest).collect();
             let references: usize = outbox.index().pushes.values().map(|push| push.blobs.len()).sum();
             check_number("references to blobs", references + blobs.len(), MAX_BLOB_REFERENCES)?;
+            let mut borrowed = Vec::new();
+            for digest in
+                blobs.iter().filter(|digest| outbox.blob(&repository, digest).is_none()).take(MAX_BORROWED)
+            {
+                let linked = state::blob::linked_blob(&reader, &repository, digest)?;
+                borrowed
+                    .extend(linked.map(|(_, record)| QueuedBlob::new(&repository, &record.to_copy(*digest))));
+            }
             let number = outbox.index().last_number + 1;
             let push = QueuedPush {
                 number,
@@ -119,6 +129,7 @@ impl Outbox {
                 is_forced: false,
                 is_sent: false,
                 blobs: blobs.into_iter().collect(),
+                borrowed,
                 by: put.by.name,
                 pushed_ms: now_ms(),
                 refused: None,
@@ -126,7 +137,7 @@ impl Outbox {
             // The number is used even if writing fails, so that a file left on disk is not taken for another push.
             outbox.index().last_number = number;
             outbox.0.files.put_push(&push, &put.content)?;
-            outbox.index().pushes.insert(number, push);
+            outbox.index().add_push(push);
             Ok(Ok(()))
         })
         .await

@@ -19,6 +19,8 @@ pub(super) struct Index {
     pub(super) pushes: BTreeMap<u64, QueuedPush>,
     /// Blobs by digest, at most one per repository, with the time at which this process added them.
     blobs: BTreeMap<Digest, Vec<(QueuedBlob, Instant)>>,
+    /// Copies that pushes have borrowed, each with the number of these pushes.
+    borrowed: BTreeMap<(Digest, UploadId), usize>,
     /// Highest number that any push has had.
     pub(super) last_number: u64,
     /// Reason why no push is delivered at the moment.
@@ -41,10 +43,29 @@ pub struct OutboxStats {
 impl Index {
     /// Creates the index. Also returns surplus blobs: a crash can leave two copies of a blob for the same repository.
     pub(super) fn of(found: StoredEntries) -> (Self, Vec<QueuedBlob>) {
-        let pushes = found.pushes.into_iter().map(|push| (push.number, push)).collect();
-        let mut index = Self { pushes, last_number: found.last_number, ..Self::default() };
+        let mut index = Self { last_number: found.last_number, ..Self::default() };
+        found.pushes.into_iter().for_each(|push| index.add_push(push));
         let duplicates = found.blobs.into_iter().filter_map(|blob| index.add_blob(blob)).collect();
         (index, duplicates)
+    }
+
+    pub(super) fn add_push(&mut self, push: QueuedPush) {
+        for copy in push.borrowed.iter().map(QueuedBlob::copy) {
+            *self.borrowed.entry((copy.digest, copy.generation)).or_default() += 1;
+        }
+        self.pushes.insert(push.number, push);
+    }
+
+    /// Returns the borrowed copies that no other push needs.
+    pub(super) fn remove_push(&mut self, number: u64) -> Vec<QueuedBlob> {
+        let mut returned = self.pushes.remove(&number).map(|push| push.borrowed).unwrap_or_default();
+        returned.retain(|blob| {
+            let key = (blob.copy().digest, blob.copy().generation);
+            let others = self.borrowed.remove(&key).unwrap_or(1) - 1;
+            self.borrowed.extend((others > 0).then_some((key, others)));
+            others == 0
+        });
+        returned
     }
 
     /// Adds a blob and returns the one that it replaces.
@@ -63,7 +84,8 @@ impl Index {
 
     pub(super) fn has_copy(&self, digest: &Digest, generation: UploadId) -> bool {
         let all = self.blobs.get(digest);
-        all.is_some_and(|all| all.iter().any(|(blob, _)| blob.copy().generation == generation))
+        self.borrowed.contains_key(&(*digest, generation))
+            || all.is_some_and(|all| all.iter().any(|(blob, _)| blob.copy().generation == generation))
     }
 
     pub(super) fn blobs(&self) -> impl Iterator<Item = &QueuedBlob> {
@@ -168,6 +190,17 @@ mod tests {
         index.pushes.remove(&2);
         assert_eq!(generations(index.remove_unneeded(|_, _| true)), [1]);
         assert_eq!(index.blobs().count(), 0);
+    }
+
+    #[test]
+    fn a_borrowed_copy_stays_until_its_last_push_has_gone() {
+        let (mut index, base) = (Index::default(), held("team/app", "base", 7));
+        for number in [1, 2] {
+            index.add_push(QueuedPush { borrowed: vec![base.clone()], ..push(number, None, "a") });
+        }
+        let is_kept = |index: &Index| index.has_copy(&digest("base"), base.copy().generation);
+        assert_eq!((index.remove_push(1), is_kept(&index)), (Vec::new(), true));
+        assert_eq!((index.remove_push(2), is_kept(&index)), (vec![base.clone()], false));
     }
 
     #[test]

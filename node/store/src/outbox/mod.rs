@@ -31,7 +31,7 @@ pub use super::error::OutboxError;
 use files::Files;
 use index::Index;
 pub use index::OutboxStats;
-pub use push::{PushRefusal, QueuedPush};
+pub use push::{PushRefusal, QueuedBlob, QueuedPush};
 
 /// The outbox of this edge. Clones share it.
 #[derive(Clone)]
@@ -86,7 +86,7 @@ impl Outbox {
         self.index().stats(now_ms())
     }
 
-    /// Whether a staged copy in the blob store belongs to the outbox.
+    /// Whether the outbox needs a copy in the blob store.
     pub fn has_copy(&self, digest: &Digest, generation: UploadId) -> bool {
         self.index().has_copy(digest, generation)
     }
@@ -99,6 +99,11 @@ impl Outbox {
     /// Whether blobs were pushed to this repository on this edge.
     pub fn has_blobs_of(&self, repository: &RepositoryId) -> bool {
         self.index().blobs().any(|blob| blob.repository == *repository)
+    }
+
+    /// Whether pushes to this repository are still to be delivered.
+    pub fn has_waiting(&self, repository: &RepositoryId) -> bool {
+        self.index().waiting().any(|push| push.repository == *repository)
     }
 
     /// Returns all pushes, the oldest first.

@@ -35,6 +35,10 @@ pub struct QueuedPush {
     pub is_sent: bool,
     /// Digests of the layers and the configuration.
     pub blobs: Vec<Digest>,
+    /// Those of `blobs` that the cluster had at the time of the push. It may free them before the delivery, so this edge
+    /// keeps the copies that it has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub borrowed: Vec<QueuedBlob>,
     /// Name of the principal that pushed.
     pub by: String,
     /// Time of the push in milliseconds since 1970, by the wall clock. Only for display.
@@ -51,9 +55,9 @@ pub struct PushRefusal {
     pub at_ms: u64,
 }
 
-/// A blob that was pushed on this edge. Its bytes are a staged copy in the blob store.
+/// A copy in the blob store that a push needs: a staged one of a blob that was pushed on this edge, or a borrowed one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct QueuedBlob {
+pub struct QueuedBlob {
     #[serde(with = "as_text")]
     pub repository: RepositoryId,
     digest: Digest,
@@ -69,8 +73,7 @@ impl QueuedBlob {
         Self { repository: repository.clone(), digest, size, generation, pieces_root }
     }
 
-    /// Returns the staged copy.
-    pub(super) fn copy(&self) -> BlobCopy {
+    pub fn copy(&self) -> BlobCopy {
         let Self { digest, size, generation, pieces_root, .. } = *self;
         BlobCopy { digest, size, generation, pieces_root }
     }
@@ -150,6 +153,7 @@ pub(super) mod tests {
             is_forced: false,
             is_sent: false,
             blobs: vec![digest("layer")],
+            borrowed: Vec::new(),
             by: "000000000000/alice".to_owned(),
             pushed_ms: 7,
             refused: None,

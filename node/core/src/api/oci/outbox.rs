@@ -11,15 +11,18 @@ use member::authority::edge::ReadConsistency;
 use proto::image_manifests::entries;
 use proto::manifest::Manifest;
 use store::outbox::OutboxError;
-use store::outbox::lookup::is_blob_local_only;
+use store::outbox::lookup::{is_blob_local_only, queued_push};
 
 use super::error::{OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::Operation;
 use super::request::OciRequest;
 
+const PUSHES_WAIT: &str = "earlier pushes to this repository wait at this site: try again when `shoal edge outbox list` no longer has them";
+
 /// Lets a push that began while this edge was cut off continue here after the edge has reconnected. This concerns
-/// uploads whose bytes are here, and manifests that need blobs of such uploads.
+/// uploads whose bytes are here, and manifests that need blobs of such uploads. New pushes go behind the waiting ones of
+/// their repository, with their blobs, which the cluster would free if the delivery takes long.
 pub(super) async fn continue_local_push(
     request: &OciRequest<'_>,
     operation: &Operation,
@@ -31,6 +34,20 @@ pub(super) async fn continue_local_push(
         return Ok((consistency, body));
     };
     match operation {
+        Operation::StartUpload(name) | Operation::PutManifest(name, _)
+            if outbox.has_waiting(&request.repository(name)) =>
+        {
+            if outbox.limit() == 0 {
+                Err(OciError::unavailable(PUSHES_WAIT))
+            } else {
+                Ok((ReadConsistency::LocalOnly, body))
+            }
+        }
+        Operation::DeleteManifest(name, reference)
+            if queued_push(store, &request.repository(name), reference)?.is_some() =>
+        {
+            Err(OciError::unavailable(PUSHES_WAIT))
+        }
         Operation::Upload { id: Some(id), .. } if id.node() == store.copies().own_receipt().node => {
             Ok((ReadConsistency::LocalOnly, body))
         }

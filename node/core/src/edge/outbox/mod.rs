@@ -28,7 +28,7 @@ use proto::name::Reference;
 use proto::text_file;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use runtime::telemetry::log::error_chain;
-use store::outbox::{Outbox, OutboxError, PushRefusal, QueuedPush};
+use store::outbox::{Outbox, OutboxError, PushRefusal, QueuedBlob, QueuedPush};
 
 use blob_upload::UploadSession;
 use delivery_result::DeliveryResult;
@@ -131,10 +131,15 @@ impl OutboxDelivery {
         if let Some(result) = self.earlier_result(push).await? {
             return Ok(result);
         }
-        for digest in &push.blobs {
-            if let Some(copy) = self.outbox.blob(&push.repository, digest)
-                && let refusal @ DeliveryResult::Refused(_) = self.send_blob(push, &copy).await?
-            {
+        let mut copies: Vec<_> =
+            push.blobs.iter().filter_map(|digest| self.outbox.blob(&push.repository, digest)).collect();
+        for copy in push.borrowed.iter().map(QueuedBlob::copy) {
+            if self.blobs.has_copy(&copy.digest, copy.generation).await.unwrap_or(false) {
+                copies.push(copy);
+            }
+        }
+        for copy in &copies {
+            if let refusal @ DeliveryResult::Refused(_) = self.send_blob(push, copy).await? {
                 return Ok(refusal);
             }
         }
