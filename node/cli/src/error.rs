@@ -76,17 +76,17 @@ pub(crate) enum ClientError {
     NoCertificate(PathBuf),
 }
 
-/// Turns the refusal of recalled content into `None`, with a warning that `what` is left out.
-pub(crate) fn unless_recalled<T>(
+/// Turns the refusal by a recall or a gate into `None`, with a warning that `what` is left out.
+pub(crate) fn unless_withheld<T>(
     result: Result<T, ClientError>,
     what: impl std::fmt::Display,
 ) -> Result<Option<T>, ClientError> {
-    match result {
-        Err(error) if error.is_recall() => {
-            crate::output::warn(&format!("{what} is left out, because it is {error}"));
+    match result.as_ref().err().and_then(ClientError::withheld) {
+        Some(reason) => {
+            crate::output::warn(&format!("{what} is left out, because it is {reason}"));
             Ok(None)
         }
-        result => result.map(Some),
+        None => result.map(Some),
     }
 }
 
@@ -94,6 +94,16 @@ impl ClientError {
     /// Whether a node has refused recalled content. See [`proto::admin::recall::Recalled`].
     pub(crate) fn is_recall(&self) -> bool {
         matches!(self, Self::Refused { message } if message.starts_with("recalled: "))
+    }
+
+    /// Returns the words after "it is", if a recall or a gate has refused the content.
+    pub(crate) fn withheld(&self) -> Option<String> {
+        match self {
+            Self::Refused { message } if message.starts_with("gate ") => {
+                Some(format!("refused by the {message}"))
+            }
+            _ => self.is_recall().then(|| self.to_string()),
+        }
     }
 
     pub(crate) fn refused(message: impl Into<String>) -> Self {

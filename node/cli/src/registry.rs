@@ -4,7 +4,6 @@
 mod download;
 mod response;
 
-use proto::route::{ROUTE_HEADER, Route};
 use std::io::Read;
 
 use proto::admin::images::{ImageList, ImageListQuery};
@@ -13,6 +12,7 @@ use proto::bundle::SizedDigest;
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
+use proto::route::{REGISTRY_HEADER, ROUTE_HEADER, Route};
 use serde::Deserialize;
 use ureq::SendBody;
 use ureq::http::{Method, StatusCode, header};
@@ -32,6 +32,10 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, applic
 /// A registry with the user's login.
 pub(crate) struct Registry {
     client: Client,
+    /// Whether caches are asked only for what they have stored.
+    is_stored_only: bool,
+    /// Whether it is a Shoal, which orders changes by their routes.
+    pub(crate) knows_routes: bool,
 }
 
 /// Manifest with its media type.
@@ -60,9 +64,14 @@ pub(crate) enum UploadStart {
 impl Registry {
     /// Connects and logs in, so that login errors show up at once.
     pub(crate) fn open(access: &ConnectionArgs) -> Result<Self, ClientError> {
-        let registry = Self { client: Client::new(access)? };
-        let response = registry.client.test_login()?;
-        registry.check_status(response).map(|_| registry)
+        let registry = Self { client: Client::new(access)?, is_stored_only: false, knows_routes: false };
+        let response = registry.check_status(registry.client.test_login()?)?;
+        Ok(Self { knows_routes: response.headers().contains_key(REGISTRY_HEADER), ..registry })
+    }
+
+    /// Lets no request make a cache fetch anything.
+    pub(crate) fn stored_only(self) -> Self {
+        Self { is_stored_only: true, ..self }
     }
 
     /// Returns the host, with the port if the URL has one.

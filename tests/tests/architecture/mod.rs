@@ -103,8 +103,9 @@ fn code_below(folder: &str) -> Vec<(String, String)> {
 #[test]
 fn only_the_state_decides_what_a_manifest_is() {
     /// These walk other registries, of which the state knows nothing.
-    const REMOTE_WALKS: [&str; 5] = [
+    const REMOTE_WALKS: [&str; 6] = [
         "node/cli/src/commands/bundle/collect.rs",
+        "node/cli/src/commands/bundle/left_out.rs",
         "node/control/src/imports/source.rs",
         "node/control/src/integrations/exporter/deletion.rs",
         "node/outgoing/src/fallback_index.rs",

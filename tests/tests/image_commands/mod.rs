@@ -1,5 +1,6 @@
 //! Tests `shoal repo`, `image`, `bundle`, `lifecycle`, `cache` and `gc` with real nodes.
 
+mod bundles;
 mod caches;
 mod copies;
 mod exports;

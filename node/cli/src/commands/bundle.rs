@@ -4,6 +4,7 @@ mod collect;
 mod deltas;
 mod export;
 mod import;
+mod left_out;
 mod order;
 mod show;
 pub(super) mod tag_outcome;

@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use proto::image_manifests::STORED_ONLY_HEADER;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{Method, Response, StatusCode, header};
@@ -112,7 +113,8 @@ impl Registry {
         // response was sent.
         let has_length = !bytes.is_empty() || method == Method::POST;
         let length = has_length.then_some(("content-length", length.as_str()));
-        let headers: Vec<_> = headers.iter().copied().chain(length).collect();
+        let stored_only = self.is_stored_only.then_some((STORED_ONLY_HEADER, "true"));
+        let headers: Vec<_> = headers.iter().copied().chain(length).chain(stored_only).collect();
         let mut tries = 0;
         loop {
             let result = if bytes.is_empty() {
@@ -214,7 +216,11 @@ mod tests {
             cluster_key: None,
             ca_file: None,
         };
-        Registry { client: Client::connect(&connection).expect("a client") }
+        Registry {
+            client: Client::connect(&connection).expect("a client"),
+            is_stored_only: false,
+            knows_routes: false,
+        }
     }
 
     #[test]

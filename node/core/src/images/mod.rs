@@ -123,6 +123,8 @@ pub enum Route {
     Here,
     /// Nothing is fetched: the other node has failed, and what is cached will do.
     Cached,
+    /// The caller wants only what a cache has stored.
+    Stored,
 }
 
 pub enum Answer<T> {
@@ -188,7 +190,7 @@ pub(crate) fn fetcher(
 ) -> Result<Fetcher, RegistryError> {
     Ok(match route {
         Route::Here => Fetcher::ThisNode,
-        Route::Cached => Fetcher::Failed,
+        Route::Cached | Route::Stored => Fetcher::Failed,
         Route::Anywhere => match fetching_node(store, repository)? {
             Some(node) => Fetcher::Other(node),
             None if store.edge().is_none() => Fetcher::ThisNode,

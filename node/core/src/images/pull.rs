@@ -32,6 +32,8 @@ pub enum Purpose {
     ExportPull,
     /// [`Self::Check`] by such an export.
     ExportCheck,
+    /// [`Self::Pull`] or [`Self::Check`] for a bundle, which has no use for a manifest without its layers.
+    Bundle,
 }
 
 impl Purpose {
@@ -77,7 +79,7 @@ impl Purpose {
             Self::Pull | Self::Check | Self::ExportPull | Self::ExportCheck => signs(),
             // Gates depend on the findings of scanners.
             Self::Scan => Ok(true),
-            Self::BatchGet | Self::Copy | Self::Move => Ok(false),
+            Self::BatchGet | Self::Copy | Self::Move | Self::Bundle => Ok(false),
         }
     }
 }

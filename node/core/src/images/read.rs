@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::actor::{AccessError, Actor};
+use cluster::ReadError;
 use cluster_core::key::RepositoryId;
+use cluster_core::state::image::missing_layers;
 use gates::gate::{GateDecision, check_image};
 use macros::boxed;
 use member::authority::edge::CutOff;
@@ -72,7 +74,7 @@ pub(crate) async fn read(
     let precedes_push = read.purpose.precedes_push(actor, repository)?;
     let asks =
         |upstream: &Upstream| read.purpose.asks_upstream() && (upstream.import.is_some() || !precedes_push);
-    match upstream_of(images.store(), repository)?.filter(asks) {
+    match upstream_of(images.store(), repository)?.filter(asks).filter(|_| read.route != Route::Stored) {
         // Boxed, so that its memory is not part of every read.
         Some(upstream) if queued_push(images.store(), repository, reference)?.is_none() => {
             Box::pin(reader.read_through(&upstream, reference)).await
@@ -80,6 +82,13 @@ pub(crate) async fn read(
         _ => {
             let (manifest, content) = reader.find(reference).await?;
             if precedes_push && !Box::pin(reader.may_be_skipped(reference, manifest.digest)).await? {
+                return Err(ImageError::NotFound);
+            }
+            if read.route == Route::Stored
+                && !missing_layers(&images.store().metadata().read_local()?, repository, &manifest.digest)
+                    .map_err(ReadError::from)?
+                    .is_empty()
+            {
                 return Err(ImageError::NotFound);
             }
             reader.pull(reference).refuse_recalled(&manifest.digest)?;

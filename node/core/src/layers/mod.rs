@@ -86,7 +86,7 @@ pub async fn open(
     let lookup = find_blob(images.store(), repository, &digest);
     let mut found = if is_check { images.store().find_before_push(lookup).await? } else { lookup.await? };
     // Clients that push send a missing blob themselves, so it is not fetched from upstream for them.
-    if found.is_none() && !pushes && open.purpose != Purpose::Download {
+    if found.is_none() && !pushes && open.purpose != Purpose::Download && open.route != Route::Stored {
         if let Some(upstream) = upstream_of(images.store(), repository)?
             && let Some(answer) =
                 Box::pin(fetch(images.upstreams(), actor, (repository, &upstream), digest, open)).await?

@@ -19,7 +19,7 @@ use crate::CommonArgs;
 use crate::bundle_file::{ContentCheck, VerifyingReader};
 use crate::client::ClientError;
 use crate::commands::bundle::tag_outcome::{TagOutcome, move_tag};
-use crate::error::unless_recalled;
+use crate::error::unless_withheld;
 use crate::output::{columns, pairs, print, render};
 use crate::progress::StatusLine;
 use crate::registry::{MAX_ATTEMPTS, Registry, StoredManifest, UploadStart, sleep_before_retry};
@@ -77,7 +77,7 @@ pub(crate) fn run(
         let SavedManifest { digest, media_type, content, tags, .. } = image;
         let manifest = StoredManifest { media_type: media_type.clone(), bytes: content.clone() };
         let stored = registry.put_manifest(&args.repository, digest, &manifest, Some(image.first_pushed_ms));
-        if unless_recalled(stored, format!("{}@{digest}", args.repository))?.is_none() {
+        if unless_withheld(stored, format!("{}@{digest}", args.repository))?.is_none() {
             left_out.insert(*digest);
             continue;
         }

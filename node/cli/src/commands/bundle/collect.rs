@@ -13,7 +13,7 @@ use proto::name::{NameError, Reference, RepositoryName, Tag};
 use proto::referrer::{fallback_tag, is_fallback_tag_of};
 
 use crate::client::ClientError;
-use crate::error::unless_recalled;
+use crate::error::unless_withheld;
 use crate::registry::Registry;
 
 /// Image as the user typed it, such as `team/app:v1`.
@@ -142,7 +142,7 @@ impl<'a> ImageCollector<'a> {
             // Everything that belongs to it was added with an earlier image.
             return Ok(Some(ManifestLinks::default()));
         }
-        let Some(found) = unless_recalled(self.registry.manifest(name, digest), format!("{name}@{digest}"))?
+        let Some(found) = unless_withheld(self.registry.manifest(name, digest), format!("{name}@{digest}"))?
         else {
             return Ok(None);
         };
@@ -205,7 +205,7 @@ impl<'a> ImageCollector<'a> {
         for tag in tags.range::<Tag, _>(&first..).take_while(begins) {
             if is_fallback_tag_of(tag, subject) {
                 let digest = self.registry.digest_of(name, &Reference::Tag(tag.clone()));
-                let digest = unless_recalled(digest, format!("{name}:{tag}"))?.flatten();
+                let digest = unless_withheld(digest, format!("{name}:{tag}"))?.flatten();
                 found.extend(digest.filter(|digest| digest != subject).map(|digest| (tag.clone(), digest)));
             }
         }

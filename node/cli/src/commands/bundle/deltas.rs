@@ -10,7 +10,7 @@ use proto::digest::{Algorithm, Digest, Hasher};
 use proto::name::RepositoryName;
 
 use crate::client::ClientError;
-use crate::error::unless_recalled;
+use crate::error::unless_withheld;
 use crate::layer_delta::{client_error, images_of, write_delta};
 use crate::output::{bytes, warn};
 use crate::progress::TransferProgress;
@@ -145,7 +145,7 @@ fn read_images(
     let (mut images, mut seen) = (Vec::new(), BTreeSet::new());
     for manifest in manifests.iter().rev().filter(|manifest| seen.insert(**manifest)) {
         let found =
-            unless_recalled(images_of(registry, name, *manifest), format!("the base {name}@{manifest}"))?;
+            unless_withheld(images_of(registry, name, *manifest), format!("the base {name}@{manifest}"))?;
         images.extend(found.unwrap_or_default());
     }
     Ok(images)

@@ -23,13 +23,14 @@ use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
 use crate::client::ClientError;
-use crate::error::unless_recalled;
-use crate::output::print;
+use crate::error::unless_withheld;
+use crate::output::{print, warn};
 use crate::progress::TransferProgress;
 use crate::registry::Registry;
 use crate::signing::SigningKey;
 
 const WRITE_BUFFER_SIZE: usize = 1 << 20;
+const NOT_FETCHED: &str = "; a bundle has only what is stored, so pull the images of a cache first";
 
 /// Contents of earlier bundles, which the target registry has imported.
 #[derive(Default)]
@@ -79,7 +80,7 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     // Read keys and earlier bundles first: an error there should come before the long work.
     let key = export.sign.as_deref().map(SigningKey::read).transpose()?;
     let before = read_earlier_bundles(export)?;
-    let registry = Registry::open(&export.options.connection)?;
+    let registry = Registry::open(&export.options.connection)?.stored_only();
     let mut ages = Ages::new();
     let collected = collect(&registry, export, &mut ages)?;
     let missing = collected.missing_entries();
@@ -113,7 +114,7 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     print(&summary);
     Err(ClientError::refused(format!(
         "the bundle was written, but the registry lacks {} of the entries of its indexes, such as {first}: push them, \
-         or export single platforms by their digests",
+         pull them if this is a cache, or export single platforms by their digests",
         missing.len()
     )))
 }
@@ -167,7 +168,9 @@ fn collect<'a>(
     for image in &export.images {
         wanted.entry(image.repository.clone()).or_default().push(image.reference.clone());
     }
-    let not_found = |name: &dyn Display| ClientError::refused(format!("repository {name} was not found"));
+    let not_found = |name: &dyn Display| {
+        ClientError::refused(format!("repository {name} was not found, or you may not pull it{NOT_FETCHED}"))
+    };
     let mut names = BTreeSet::new();
     for pattern in &export.repositories {
         // An exact name needs no permission to list all repositories.
@@ -194,14 +197,20 @@ fn collect<'a>(
         for reference in oldest_first(registry, &repository, references, ages) {
             let image = ImageReference { repository: repository.clone(), reference };
             match collector.add_image(image.clone()) {
-                // A listed tag may have been deleted since; then there is nothing to add.
-                added if !export.images.contains(&image) => _ = unless_recalled(added, &image)?,
-                Ok(true) => {}
-                Ok(false) => return Err(image.not_found()),
-                Err(error) if error.is_recall() => {
-                    return Err(ClientError::refused(format!("{image} is {error}")));
+                added if !export.images.contains(&image) => {
+                    if unless_withheld(added, &image)? == Some(false) {
+                        warn(&format!(
+                            "{image} is left out, because it was just deleted, or a cache lacks its layers"
+                        ));
+                    }
                 }
-                Err(error) => return Err(error),
+                Ok(true) => {}
+                Ok(false) => return Err(ClientError::refused(format!("{}{NOT_FETCHED}", image.not_found()))),
+                Err(error) => {
+                    return Err(error
+                        .withheld()
+                        .map_or(error, |reason| ClientError::refused(format!("{image} is {reason}"))));
+                }
             }
         }
     }

@@ -3,26 +3,27 @@
 //!
 //! It checks before each push whether the registry has the content, so an interrupted import can simply be repeated.
 
-use proto::route::{Place, Route};
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 
 use proto::blob_upload::BlobUpload;
 use proto::bundle::{BundledContent, BundledImage, SizedDigest};
 use proto::digest::{Algorithm, Digest};
-use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
+use proto::manifest::{MAX_MANIFEST_BYTES, Manifest, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::referrer_list::referrer_index;
+use proto::route::{Place, Route};
 use serde::Serialize;
 
 use super::ImportArgs;
+use super::left_out::{self, Item};
 use super::order::{Ages, ages_in_index};
 use super::show::{RequiredBundle, name};
 use super::tag_outcome::{TagOutcome, find_digest, move_tag};
 use crate::bundle_file::{Bundle, BundleEntry, BundleFileError, ContentCheck, VerifyingReader};
 use crate::client::ClientError;
 use crate::layer_delta::{RemoteBlob, client_error};
-use crate::output::{bytes, columns, pairs, print, render};
+use crate::output::{bytes, columns, pairs, print, render, warn};
 use crate::progress::TransferProgress;
 use crate::registry::{MAX_ATTEMPTS, Registry, StoredManifest, UploadStart, sleep_before_retry};
 
@@ -35,6 +36,9 @@ struct ImportReport {
     mounted: u64,
     kept: u64,
     tags: Vec<ImportedTag>,
+    /// Images of earlier bundles whose blobs the registry lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    left_out: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -63,9 +67,10 @@ fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
         bundle: &bundle,
         ages: ages_in_index(&bundle.index()?),
         imported: ImportReport::default(),
+        left_out: HashSet::new(),
     };
     bundle_import.require_bases()?;
-    bundle_import.require_earlier_blobs()?;
+    let doubt = bundle_import.leave_out_deleted(&entries)?;
 
     let mut progress = TransferProgress::new(Some(entries.iter().map(|entry| entry.part.size).sum()));
     let contents = || bundle.statement.included_contents().zip(entries.iter().copied());
@@ -89,6 +94,7 @@ fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
     let places: HashMap<Digest, usize> =
         contents().enumerate().map(|(place, (content, _))| (content.digest, place)).collect();
     let mut images: Vec<&BundledImage> = bundle.statement.images.iter().collect();
+    images.retain(|image| !bundle_import.left_out.contains(&(image.repository.clone(), image.digest)));
     images.sort_by_key(|image| places.get(&image.digest).copied());
     for image in images {
         let (Some(tag), Some((content, entry))) = (&image.tag, manifests.get(&image.digest)) else {
@@ -104,11 +110,15 @@ fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
         let imported = ImportedTag { image: name(image), digest: image.digest, outcome };
         bundle_import.imported.tags.push(imported);
     }
-    render_report(import, &bundle_import.imported)
+    render_report(import, &bundle_import.imported, doubt)
 }
 
-/// Renders the result. Returns an error if a tag was not moved.
-fn render_report(import: &ImportArgs, imported: &ImportReport) -> Result<String, ClientError> {
+/// Renders the result. Returns an error if a tag was not moved, or with the reason in `doubt`.
+fn render_report(
+    import: &ImportArgs,
+    imported: &ImportReport,
+    doubt: Option<String>,
+) -> Result<String, ClientError> {
     let text = render(import.options.output, imported, |imported| {
         let rows = imported.tags.iter();
         let rows = rows.map(|row| vec![row.image.clone(), row.digest.to_string(), row.outcome.text()]);
@@ -119,13 +129,16 @@ fn render_report(import: &ImportArgs, imported: &ImportReport) -> Result<String,
         format!("{summary}\n{}", columns(&["IMAGE", "DIGEST", "TAG"], rows))
     });
     let left = imported.tags.iter().filter(|row| !row.outcome.is_done()).count();
-    if left == 0 {
+    if left == 0 && doubt.is_none() {
         return Ok(text);
     }
     print(&text);
+    if let Some(reason) = doubt {
+        return Err(ClientError::refused(reason));
+    }
     Err(ClientError::refused(format!(
         "{left} of {} tags were not moved; their images can be pulled by digest. --force also moves tags that were \
-         changed here",
+         changed here or by a later bundle",
         imported.tags.len()
     )))
 }
@@ -136,6 +149,8 @@ struct BundleImport<'a> {
     bundle: &'a Bundle,
     ages: Ages,
     imported: ImportReport,
+    /// Manifests that are not pushed.
+    left_out: HashSet<Item>,
 }
 
 impl BundleImport<'_> {
@@ -166,9 +181,53 @@ impl BundleImport<'_> {
         )))
     }
 
-    /// Checks that the registry has all blobs of earlier bundles, and mounts them from other repositories if needed.
-    /// Sends no blob.
-    fn require_earlier_blobs(&mut self) -> Result<(), ClientError> {
+    /// Leaves out the images of earlier bundles whose blobs the registry lacks. Fails if a new image is among them. Returns
+    /// a message if nothing shows that those bundles were imported.
+    fn leave_out_deleted(&mut self, entries: &[BundleEntry]) -> Result<Option<String>, ClientError> {
+        let (missing, statement) = (self.missing_earlier_blobs()?, &self.bundle.statement);
+        if missing.is_empty() {
+            return Ok(None);
+        }
+        let mut manifests = Vec::new();
+        for (content, entry) in statement.included_contents().zip(entries) {
+            for name in &content.manifest_of {
+                let stored = self.read_manifest(content, *entry)?;
+                let parsed = Manifest::parse(Some(&stored.media_type), &stored.bytes);
+                manifests.extend(parsed.map(|manifest| ((name.clone(), content.digest), manifest)));
+            }
+        }
+        self.left_out = left_out::incomplete(statement, &manifests, &missing);
+        let digests: HashSet<Digest> = missing.iter().map(|(_, digest)| *digest).collect();
+        let needs = RequiredBundle::of(statement, |digest| digests.contains(digest));
+        let needs = needs.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
+        let images = statement
+            .images
+            .iter()
+            .filter(|image| self.left_out.contains(&(image.repository.clone(), image.digest)));
+        if let Some(new) = images.clone().find(|image| left_out::is_new(image)) {
+            return Err(ClientError::refused(format!(
+                "nothing was imported: {} lacks layers. The bundle needs {needs}, so import that first; if you did, they \
+                 were deleted here, or cannot be mounted from other repositories (a setting, a gate, or your rights): \
+                 export without --since",
+                name(new)
+            )));
+        }
+        self.imported.left_out = images.filter(|image| !image.is_attached()).map(name).collect();
+        for image in &self.imported.left_out {
+            warn(&format!(
+                "{image} is left out: an earlier bundle had it, and this registry lacks its layers"
+            ));
+        }
+        Ok((!left_out::were_imported(statement, &missing)).then(|| {
+            format!(
+                "the images that are left out need {needs}: import that too, unless they were deleted here"
+            )
+        }))
+    }
+
+    /// Returns the blobs of earlier bundles that the registry lacks, after mounting them from other repositories where
+    /// it can. Sends no blob.
+    fn missing_earlier_blobs(&mut self) -> Result<HashSet<Item>, ClientError> {
         let mut missing = HashSet::new();
         let statement = &self.bundle.statement;
         for content in statement.contents.iter().filter(|content| content.earlier.is_some()) {
@@ -184,21 +243,12 @@ impl BundleImport<'_> {
                     UploadStart::Mounted => self.imported.mounted += 1,
                     UploadStart::Upload(session) => {
                         self.registry.cancel_upload(&session)?;
-                        missing.insert(content.digest);
+                        missing.insert((name.clone(), content.digest));
                     }
                 }
             }
         }
-        let needs = RequiredBundle::of(statement, |digest| missing.contains(digest));
-        if needs.is_empty() {
-            return Ok(());
-        }
-        let needs: Vec<String> = needs.iter().map(ToString::to_string).collect();
-        Err(ClientError::refused(format!(
-            "nothing was imported: it needs {}, so import that first; if you did, its layers cannot be mounted from \
-             other repositories here (a setting, a gate, or your rights): export without --since",
-            needs.join(" and ")
-        )))
+        Ok(missing)
     }
 
     /// Sends a blob to all repositories that need it.
@@ -221,7 +271,9 @@ impl BundleImport<'_> {
         let manifest = self.read_manifest(content, entry)?;
         let referrer = referrer_index(&content.digest, &manifest.media_type, &manifest.bytes);
         for name in &content.manifest_of {
-            if self.is_list_of_referrers(name, content) {
+            if self.is_list_of_referrers(name, content)
+                || self.left_out.contains(&(name.clone(), content.digest))
+            {
                 continue;
             }
             // Only the response to a push shows whether the registry lists referrers, so referrers are pushed again.

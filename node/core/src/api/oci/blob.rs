@@ -59,7 +59,7 @@ async fn answer(
 ) -> OciResult {
     let (images, actor, head) = (&request.state.images, request.actor(), request.is_head());
     let failed = |error| image_error::convert(request, &repository.name, error, OciError::no_such_blob);
-    let mut open = Open { purpose, route: upstream::first_route(request), streams: true };
+    let mut open = Open { purpose, route: upstream::first_route(request, repository)?, streams: true };
     loop {
         let response = match layers::open(images, &actor, repository, digest, open).await.map_err(failed)? {
             Answer::Here(Layer::Stored(copy, record)) => match respond(request, copy, &record, head).await {

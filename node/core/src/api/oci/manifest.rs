@@ -9,7 +9,7 @@ use cluster_core::command::Author;
 use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::ImageIdentifier;
 use proto::digest::{Algorithm, Digest};
-use proto::image_manifests::{FIRST_PUSHED_HEADER, is_own_tag};
+use proto::image_manifests::{FIRST_PUSHED_HEADER, STORED_ONLY_HEADER, is_own_tag};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
@@ -56,7 +56,7 @@ pub(super) async fn read(
         purpose: purpose(request),
         needs_content: !request.is_head(),
         wants_newest: upstream::wants_newest(request),
-        route: upstream::first_route(request),
+        route: upstream::first_route(request, &repository)?,
     };
     let pull = Pull { images, actor: &actor, repository: &repository, reference, purpose: read.purpose };
     let ReadImage { manifest, content, freshness, violation, is_new } = loop {
@@ -118,6 +118,7 @@ pub(super) fn is_from_export(headers: &HeaderMap) -> bool {
 pub(super) fn purpose(request: &OciRequest<'_>) -> Purpose {
     match (is_from_export(&request.parts.headers), request.is_head()) {
         _ if request.identity.auth_method == AuthMethod::Scanner => Purpose::Scan,
+        _ if request.parts.headers.contains_key(STORED_ONLY_HEADER) => Purpose::Bundle,
         (false, false) => Purpose::Pull,
         (false, true) => Purpose::Check,
         (true, false) => Purpose::ExportPull,

@@ -30,7 +30,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
         artifact_type: filter.clone(),
         after: last,
         wants_newest: upstream::wants_newest(request),
-        route: upstream::first_route(request),
+        route: upstream::first_route(request, &repository)?,
     };
     let ReferrerList { rows, next: more, freshness } = loop {
         let forward =

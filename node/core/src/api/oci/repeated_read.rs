@@ -12,6 +12,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
 use cluster::ReadError;
 use cluster_core::access::{Action, Permission};
+use proto::image_manifests::STORED_ONLY_HEADER;
 use proto::import::IMPORT_HEADER;
 use proto::name::{Reference, RepositoryName};
 use upstream::upstream_of;
@@ -43,7 +44,10 @@ fn key(api: &OciState, parts: &Parts) -> Option<Vec<u8>> {
         && logins.next().is_none()
         && !manifest::is_from_export(headers)
         && !headers.keys().any(|name| {
-            name == header::IF_NONE_MATCH || name == edge::MIN_INDEX_HEADER || name == IMPORT_HEADER
+            name == header::IF_NONE_MATCH
+                || name == edge::MIN_INDEX_HEADER
+                || name == IMPORT_HEADER
+                || name == STORED_ONLY_HEADER
         });
     if !is_plain {
         return None;

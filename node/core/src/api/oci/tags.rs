@@ -11,7 +11,7 @@ use super::image_error::{self, client_error};
 use super::reply;
 use super::request::OciRequest;
 use super::upstream::{FORWARD_MARGIN, first_route, forward_to, wants_newest};
-use crate::images::{self, Fetcher, ImageError};
+use crate::images::{self, Fetcher, ImageError, Route};
 
 pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult {
     let query = request.query();
@@ -22,7 +22,8 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
         let listed = store::pull::tags(upstreams.store(), &repository, after, limit);
         async move { Ok::<_, OciError>(listed.await?.map(|page| (page, freshness))) }
     };
-    let found = match upstream_of(upstreams.store(), &repository)? {
+    let route = first_route(request, &repository)?;
+    let found = match upstream_of(upstreams.store(), &repository)?.filter(|_| route != Route::Stored) {
         // A caller that may only pull what is cached gets the cached tags.
         Some(upstream)
             if images::may_fetch(&request.actor(), &repository, &upstream).map_err(|error| {
@@ -30,7 +31,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
             })? =>
         {
             let forwarded = async {
-                match images::fetcher(upstreams.store(), &repository, first_route(request))? {
+                match images::fetcher(upstreams.store(), &repository, route)? {
                     Fetcher::Other(node) => {
                         Ok::<_, ImageError>(forward_to(request, node, request.parts).await?)
                     }

@@ -9,7 +9,9 @@ use axum::response::Response;
 use cluster_core::key::RepositoryId;
 use member::authority::edge::CutOff;
 use proto::identity::NodeId;
+use proto::image_manifests::STORED_ONLY_HEADER;
 use proto::name::Reference;
+use store::RegistryError;
 use upstream::referrers::record_forwarded_referrers;
 use upstream::{REFRESH_TIMEOUT, upstream_of};
 
@@ -22,9 +24,19 @@ pub(super) const FORWARD_MARGIN: Duration = Duration::from_secs(3);
 
 pub(super) const NEW_IMAGE_WARNING: &str = "this image is new to the cache, and has not passed its cool-down";
 
-/// A request that another node has forwarded is not forwarded again.
-pub(super) fn first_route(request: &OciRequest<'_>) -> Route {
-    if request.state.forwarder.is_some() { Route::Anywhere } else { Route::Here }
+/// A request that another node has forwarded is not forwarded again. The images of a move belong to this registry
+/// already, so they count as stored.
+pub(super) fn first_route(
+    request: &OciRequest<'_>,
+    repository: &RepositoryId,
+) -> Result<Route, RegistryError> {
+    if request.parts.headers.contains_key(STORED_ONLY_HEADER)
+        && upstream_of(request.state.images.store(), repository)?
+            .is_some_and(|upstream| upstream.import.is_none())
+    {
+        return Ok(Route::Stored);
+    }
+    Ok(if request.state.forwarder.is_some() { Route::Anywhere } else { Route::Here })
 }
 
 pub(super) enum Forwarded {
