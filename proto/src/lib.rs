@@ -53,6 +53,7 @@ pub mod repository_pattern;
 pub mod role;
 pub mod route;
 pub mod scanning;
+pub mod secret;
 pub mod settings;
 pub mod signing;
 pub mod sigv4;

@@ -94,6 +94,8 @@ pub const STORED_FLOOR: u32 = 20;
 pub const PENDING_TAGS: u32 = 21;
 /// First level at which copied changes have a route, and a copy may extend an immutable list of signatures.
 pub const ROUTES: u32 = 22;
+/// First level at which old encryption keys make room for new ones.
+pub const RETIRED_KEYS: u32 = 22;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

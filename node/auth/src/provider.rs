@@ -13,6 +13,7 @@ use proto::identity::{AccountId, Region, RegistryId};
 use proto::oidc::discovery::Endpoints;
 use proto::oidc::keys::PublicKey;
 use proto::oidc::{GroupLink, ProviderName};
+use proto::secret::EncryptedSecret;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -45,7 +46,8 @@ pub struct StoredProvider {
 pub struct ProviderClient {
     pub id: String,
     /// Encrypted with a key that only full nodes have.
-    pub secret: Option<String>,
+    #[serde(default, with = "proto::secret::as_optional_text")]
+    pub secret: Option<EncryptedSecret>,
     /// Address at which browsers reach this registry, without a final slash.
     pub url: String,
     pub scopes: Vec<String>,

@@ -12,6 +12,7 @@ use outgoing::{Login, Url};
 use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
 use proto::admin::setting::Changed;
 use proto::identity::RegistryId;
+use proto::secret::SecretKind;
 use proto::settings::DocumentId;
 use proto::upstream::upstream_url;
 use schemars::JsonSchema;
@@ -111,8 +112,8 @@ pub(crate) async fn seal_login(
             "a credential is for one server, such as docker.io or https://registry.example:5000",
         ));
     }
-    let stored =
-        credential::seal(&control.store.outbound().secrets, registry, &id, Some(server), login).await?;
+    let owner = SecretKind::Credential.owner(registry, &id);
+    let stored = credential::seal(&control.store.outbound().secrets, &owner, Some(server), login).await?;
     Ok((id, stored))
 }
 

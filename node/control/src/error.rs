@@ -291,9 +291,10 @@ impl From<SecretsError> for Error {
         tracing::warn!(reason = %error_chain(&error), "request failed");
         match error {
             SecretsError::Edge => Self::at_edge(),
-            SecretsError::Keyring(KeyringError::TooManyKeys) => {
-                Self::conflict("the node has reached its maximum number of encryption keys")
-            }
+            SecretsError::Keyring(KeyringError::TooManyKeys) => Self::conflict(
+                "the nodes have 64 encryption keys: upgrade all nodes and edges, and rotate again. The oldest key that no \
+                     secret needs then makes room",
+            ),
             _ => Self::Unavailable("secrets cannot be encrypted just now: is a majority of the voters up?"),
         }
     }

@@ -1,22 +1,25 @@
-//! Encryption keys for secrets that must be readable again: those of access keys, and credentials of other registries.
+//! Encryption keys for secrets that must be readable again: see [`proto::secret`].
 //!
 //! The keys are in the file `<data-dir>/secrets.keys`. They never enter the log, the state or a backup file, so the
 //! encrypted secrets there are useless without them. Only backups in a bucket have them, encrypted with the recovery
 //! key. Full nodes exchange the keys with each other (`crate::secrets`). The cipher is AES-256-GCM
 //! (NIST SP 800-38D).
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use cluster_core::record::{EncryptedSecret, Redacted};
+use cluster_core::record::EncryptedSecret;
 use parking_lot::Mutex;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use runtime::data_dir::{make_private, write_private};
 
 /// Name of the file in the data directory. Each line has a key's number and the key in hexadecimal, the newest last.
 const FILE_NAME: &str = "secrets.keys";
+/// File with the keys that have made room for new ones. Nodes never use them; very old backups may need them.
+const RETIRED_FILE_NAME: &str = "secrets.keys.retired";
 /// Maximum number of keys. Each rotation adds one.
 pub const MAX_KEYS: usize = 64;
 /// Largest key file that is read, in bytes.
@@ -149,6 +152,28 @@ impl Keyring {
         Ok(())
     }
 
+    /// Moves the keys with these numbers to the file of retired keys. Durable when it returns. Blocks.
+    pub fn retire_keys(&self, numbers: &BTreeSet<u32>) -> Result<(), KeyringError> {
+        let mut held = self.keys.lock();
+        let (retired, rest): (Vec<Key>, Vec<Key>) =
+            held.iter().cloned().partition(|key| numbers.contains(&key.number));
+        if retired.is_empty() {
+            return Ok(());
+        }
+        let failed = |name| move |source| KeyringError::Io { path: self.dir.join(name), source };
+        let earlier = match std::fs::read_to_string(self.dir.join(RETIRED_FILE_NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            read => read.map_err(failed(RETIRED_FILE_NAME))?,
+        };
+        for (name, text) in
+            [(RETIRED_FILE_NAME, earlier + &format_keys(&retired)), (FILE_NAME, format_keys(&rest))]
+        {
+            write_private(&self.dir, name, text.as_bytes()).map_err(failed(name))?;
+        }
+        *held = rest;
+        Ok(())
+    }
+
     /// Encrypts `secret` with the newest key. Decryption needs the same `owner`, such as the name of a credential. So a
     /// secret that is copied into another record cannot be decrypted there.
     pub fn seal(&self, owner: &str, secret: &[u8]) -> Result<EncryptedSecret, KeyringError> {
@@ -164,14 +189,14 @@ impl Keyring {
             )
             .map_err(|_| KeyringError::Damaged)?;
         bytes.splice(..0, nonce);
-        Ok(EncryptedSecret { bytes: Redacted(bytes), key_number: key.number })
+        Ok(EncryptedSecret { bytes, key_number: key.number })
     }
 
     /// Decrypts a secret that was encrypted for `owner`.
     pub fn unseal(&self, owner: &str, sealed: &EncryptedSecret) -> Result<Vec<u8>, KeyringError> {
         let key = self.keys.lock().iter().find(|key| key.number == sealed.key_number).cloned();
         let key = key.ok_or(KeyringError::UnknownKey(sealed.key_number))?;
-        let (nonce, rest) = sealed.bytes.0.split_at_checked(NONCE_LEN).ok_or(KeyringError::Damaged)?;
+        let (nonce, rest) = sealed.bytes.split_at_checked(NONCE_LEN).ok_or(KeyringError::Damaged)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| KeyringError::Damaged)?;
         let mut bytes = rest.to_vec();
         let opened = key.cipher()?.open_in_place(nonce, Aad::from(owner.as_bytes()), &mut bytes);

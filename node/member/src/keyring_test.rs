@@ -33,13 +33,13 @@ fn a_changed_bit_or_an_unknown_key_opens_nothing() {
     let (_dir, keyring) = keyring();
     keyring.create_key().expect("a key");
     let sealed = keyring.seal("AKIA1", b"secret").expect("sealed");
-    for at in 0..sealed.bytes.0.len() {
+    for at in 0..sealed.bytes.len() {
         let mut changed = sealed.clone();
-        changed.bytes.0[at] ^= 1;
+        changed.bytes[at] ^= 1;
         assert!(matches!(keyring.unseal("AKIA1", &changed), Err(KeyringError::Damaged)), "{at}");
     }
-    for length in 0..sealed.bytes.0.len() {
-        let short = EncryptedSecret { bytes: Redacted(sealed.bytes.0[..length].to_vec()), ..sealed.clone() };
+    for length in 0..sealed.bytes.len() {
+        let short = EncryptedSecret { bytes: sealed.bytes[..length].to_vec(), ..sealed.clone() };
         assert!(matches!(keyring.unseal("AKIA1", &short), Err(KeyringError::Damaged)), "{length}");
     }
     let other = EncryptedSecret { key_number: sealed.key_number ^ 1, ..sealed };

@@ -11,10 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster::{Metadata, ReadError};
-use cluster_core::record::{EncryptedSecret, NodeKind, Redacted};
+use cluster_core::record::{NodeKind, RegistryDocument};
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
@@ -22,6 +20,7 @@ use parking_lot::Mutex;
 use peer::{PeerKey, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::NodeId;
+use proto::secret::{EncryptedSecret, SecretOwner};
 use proto::wire::peer as wire;
 use runtime::wall_clock::unix_seconds;
 
@@ -67,8 +66,8 @@ pub struct SecretStore {
     keyring: Arc<Keyring>,
     /// Newest key that most voters have confirmed. 0: none.
     confirmed_key: Arc<AtomicU32>,
-    /// Number of keys in each node's last reply. This node has them all, so an equal number means equal keys.
-    key_counts: Arc<Mutex<BTreeMap<NodeId, usize>>>,
+    /// Numbers of the keys in each node's last reply. This node has them all.
+    known_keys: Arc<Mutex<BTreeMap<NodeId, BTreeSet<u32>>>>,
     /// Time of the last exchange that a client caused by naming an unknown key, in seconds since 1970.
     last_lookup_s: Arc<AtomicU64>,
 }
@@ -81,7 +80,7 @@ impl SecretStore {
             address_book,
             keyring: Arc::new(keyring),
             confirmed_key: Arc::default(),
-            key_counts: Arc::default(),
+            known_keys: Arc::default(),
             last_lookup_s: Arc::default(),
         }
     }
@@ -114,6 +113,10 @@ impl SecretStore {
             }
         }
         let keys = decode_keys(message).ok_or("the message cannot be read")?;
+        // The sender may have retired a key to make room, by an entry that this node has not applied yet.
+        if keys.len() == MAX_KEYS && keys.iter().any(|key| !self.key_numbers().contains(&key.number)) {
+            self.metadata.wait_until_current().await.map_err(|_| "the metadata cannot be read")?;
+        }
         self.store_keys(keys).await.map_err(|error| {
             tracing::error!(%error, "cannot store encryption keys of another node");
             "the encryption keys cannot be stored"
@@ -131,9 +134,25 @@ impl SecretStore {
         wire::SecretKeys { version: VERSION, keys }.encode_to_vec()
     }
 
-    async fn store_keys(&self, keys: Vec<Key>) -> Result<(), SecretsError> {
-        let keyring = self.keyring.clone();
-        Ok(tokio::task::spawn_blocking(move || keyring.merge_keys(&keys)).await??)
+    /// Adds keys, and drops those that the cluster has retired. A node that was away still sends these.
+    async fn store_keys(&self, mut keys: Vec<Key>) -> Result<(), SecretsError> {
+        let (keyring, retired) = (self.keyring.clone(), self.retired_keys()?);
+        keys.retain(|key| !retired.contains(&key.number));
+        let store = move || keyring.retire_keys(&retired).and_then(|()| keyring.merge_keys(&keys));
+        Ok(tokio::task::spawn_blocking(store).await??)
+    }
+
+    fn retired_keys(&self) -> Result<BTreeSet<u32>, ReadError> {
+        let reader = self.metadata.read_local()?;
+        let Some(cluster) = state::cluster::cluster(&reader)? else { return Ok(BTreeSet::new()) };
+        let retired = state::document::documents(
+            &reader,
+            &cluster.registry,
+            RegistryDocument::RetiredKey,
+            None,
+            usize::MAX,
+        )?;
+        Ok(retired.items.iter().filter_map(|(id, _)| id.as_str().parse().ok()).collect())
     }
 
     /// Sends this node's keys to all full nodes and adds theirs. Returns the nodes that replied, this one included.
@@ -163,17 +182,17 @@ impl SecretStore {
         });
         let mut replied = vec![this_node];
         for (node, keys) in join_all(replies).await.into_iter().flatten() {
-            let count = keys.len();
+            let numbers = keys.iter().map(|key| key.number).collect();
             self.store_keys(keys).await?;
-            self.key_counts.lock().insert(node, count);
+            self.known_keys.lock().insert(node, numbers);
             replied.push(node);
         }
         Ok(replied)
     }
 
     fn has_same_keys(&self, node: NodeId) -> bool {
-        let count = self.keyring.keys().len();
-        node == self.address_book.this_node() || self.key_counts.lock().get(&node) == Some(&count)
+        let has_all = |known: &BTreeSet<u32>| self.key_numbers().iter().all(|number| known.contains(number));
+        node == self.address_book.this_node() || self.known_keys.lock().get(&node).is_some_and(has_all)
     }
 
     /// Exchanges keys with the full nodes that are not known to have the same ones. Cancel safe.
@@ -201,6 +220,21 @@ impl SecretStore {
         }
         self.exchange_with(|node| voters.contains(&node) && !self.has_same_keys(node)).await?;
         Ok(2 * voters.iter().filter(|voter| self.has_same_keys(**voter)).count() > voters.len())
+    }
+
+    /// Collects the keys of all nodes, and gives them to the voters other than `leaving`. Returns whether most of these have
+    /// them now. Cancel safe.
+    ///
+    /// # Errors
+    /// This node is an edge, or cannot store the keys of others.
+    #[boxed]
+    pub async fn hand_over(&self, leaving: NodeId) -> Result<bool, SecretsError> {
+        let mut voters = self.metadata.members().borrow().voters.clone();
+        if !voters.remove(&leaving) {
+            return Ok(true);
+        }
+        self.exchange().await?;
+        self.share_with(&voters).await
     }
 
     /// Makes sure that there is a key and that most voters have the newest one. Once they have confirmed it, further
@@ -241,6 +275,7 @@ impl SecretStore {
     /// Too few nodes can get the key.
     #[boxed]
     pub async fn rotate(&self) -> Result<u32, SecretsError> {
+        self.store_keys(Vec::new()).await?;
         self.exchange().await?;
         let keyring = self.keyring.clone();
         let number = tokio::task::spawn_blocking(move || keyring.create_key()).await??;
@@ -278,28 +313,23 @@ impl SecretStore {
     /// # Errors
     /// Too few nodes can get the key.
     #[boxed]
-    pub async fn seal(&self, owner: &str, secret: &[u8]) -> Result<EncryptedSecret, SecretsError> {
+    pub async fn seal(&self, owner: &SecretOwner, secret: &[u8]) -> Result<EncryptedSecret, SecretsError> {
         self.ensure_shared_key().await?;
-        Ok(self.keyring.seal(owner, secret)?)
+        Ok(self.keyring.seal(owner.as_str(), secret)?)
     }
 
-    /// Encrypts something as a text for a header, a cookie or a document.
+    /// Encrypts a token for a header or a cookie. Never store it: no rotation would find it.
     #[boxed]
     pub async fn seal_as_text(&self, owner: &str, content: &[u8]) -> Result<String, SecretsError> {
-        let EncryptedSecret { bytes, key_number } = self.seal(owner, content).await?;
-        Ok(URL_SAFE_NO_PAD.encode([key_number.to_be_bytes().as_slice(), &bytes.0].concat()))
+        self.ensure_shared_key().await?;
+        Ok(self.keyring.seal(owner, content)?.to_text())
     }
 
     /// Decrypts a text of [`Self::seal_as_text`]. `None`: it was changed, or made for another owner.
     #[boxed]
     pub async fn unseal_text(&self, owner: &str, text: &str) -> Option<Vec<u8>> {
-        let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
-        let (key_number, bytes) = bytes.split_first_chunk()?;
-        let key_number = u32::from_be_bytes(*key_number);
-        if !self.has_key(key_number).await {
-            return None;
-        }
-        self.unseal(owner, &EncryptedSecret { bytes: Redacted(bytes.to_vec()), key_number }).await.ok()
+        let sealed = EncryptedSecret::from_text(text)?;
+        self.has_key(sealed.key_number).await.then(|| self.keyring.unseal(owner, &sealed).ok())?
     }
 
     /// Whether this node has the key of that number. An unknown key is requested from other nodes, at most once a
@@ -321,7 +351,12 @@ impl SecretStore {
     /// # Errors
     /// No node that replies has the key, or the secret is damaged. [`SecretsError::KeyLost`]: no other node can have it.
     #[boxed]
-    pub async fn unseal(&self, owner: &str, sealed: &EncryptedSecret) -> Result<Vec<u8>, SecretsError> {
+    pub async fn unseal(
+        &self,
+        owner: &SecretOwner,
+        sealed: &EncryptedSecret,
+    ) -> Result<Vec<u8>, SecretsError> {
+        let owner = owner.as_str();
         match self.keyring.unseal(owner, sealed) {
             Err(KeyringError::UnknownKey(_)) => {
                 let replied = self.exchange().await?;

@@ -2,12 +2,13 @@
 //! secrets.
 
 use cluster::StateReader;
-use cluster_core::record::{EncryptedSecret, Redacted, RegistryDocument};
+use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
 use member::secrets::{SecretStore, SecretsError};
 use outgoing::{Login, Url};
 use proto::identity::RegistryId;
+use proto::secret::{EncryptedSecret, SecretOwner};
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
@@ -21,9 +22,8 @@ pub struct StoredCredential {
     pub user: String,
     /// Another host that issues tokens for the registry.
     pub realm: Option<String>,
-    /// The encrypted password, and the number of the key that encrypted it.
-    sealed: Vec<u8>,
-    by: u32,
+    #[serde(flatten)]
+    password: EncryptedSecret,
     /// Whether it was created together with a pull-through cache, and so is deleted with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_cache: bool,
@@ -55,28 +55,19 @@ impl StoredCredential {
     }
 }
 
-/// Returns the name that a secret is encrypted for, so that it can be decrypted for this credential only.
-fn encryption_owner(registry: &RegistryId, id: &DocumentId) -> String {
-    format!("credential {registry}/{id}")
-}
-
 /// Encrypts a login for `server`, ready to be stored.
 #[boxed]
 pub async fn seal(
     secrets: &SecretStore,
-    registry: &RegistryId,
-    id: &DocumentId,
+    owner: &SecretOwner,
     server: Option<String>,
     login: &Login,
 ) -> Result<StoredCredential, CredentialError> {
-    let EncryptedSecret { bytes: Redacted(sealed), key_number: by } =
-        secrets.seal(&encryption_owner(registry, id), login.password.as_bytes()).await?;
     Ok(StoredCredential {
         server,
         user: login.user.clone(),
         realm: login.realm.clone(),
-        sealed,
-        by,
+        password: secrets.seal(owner, login.password.as_bytes()).await?,
         is_of_cache: false,
     })
 }
@@ -95,14 +86,11 @@ pub fn find(
 #[boxed]
 pub async fn login(
     secrets: &SecretStore,
-    registry: &RegistryId,
-    id: &DocumentId,
+    owner: &SecretOwner,
     stored: StoredCredential,
 ) -> Result<Login, CredentialError> {
-    let StoredCredential { user, realm, sealed, by, .. } = stored;
-    let password = secrets
-        .unseal(&encryption_owner(registry, id), &EncryptedSecret { bytes: Redacted(sealed), key_number: by })
-        .await?;
+    let StoredCredential { user, realm, password, .. } = stored;
+    let password = secrets.unseal(owner, &password).await?;
     Ok(Login { user, password: String::from_utf8_lossy(&password).into_owned(), realm })
 }
 

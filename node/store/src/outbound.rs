@@ -18,6 +18,7 @@ use outgoing::{
 };
 use proto::admin::bucket::BucketLocation;
 use proto::identity::RegistryId;
+use proto::secret::SecretKind;
 use proto::settings::DocumentId;
 
 use crate::Store;
@@ -101,7 +102,9 @@ impl OutboundClient {
                 let (stored, registry) = read()?;
                 let stored = stored.ok_or(CredentialError::Missing)?;
                 stored.check(address.server())?;
-                let login = credential::login(&self.secrets, &registry, &id, stored).await?;
+                let login =
+                    credential::login(&self.secrets, &SecretKind::Credential.owner(&registry, id), stored)
+                        .await?;
                 BucketLogin::Key { id: login.user, secret: login.password, session_token: None }
             }
             (None, true) => BucketLogin::MachineRole,
@@ -137,7 +140,8 @@ impl OutboundClient {
         let found = found.ok_or(CredentialError::Missing)?;
         let stored = StoredCredential::read(&found.text)?;
         stored.check(server)?;
-        Ok((credential::login(&self.secrets, registry_id, id, stored).await?, found.changed_index))
+        let owner = SecretKind::Credential.owner(registry_id, id);
+        Ok((credential::login(&self.secrets, &owner, stored).await?, found.changed_index))
     }
 }
 

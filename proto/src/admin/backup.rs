@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::bucket::BucketLocation;
 use crate::bucket::{BucketKind, BucketUrl, BucketUrlError};
 use crate::name::RepositoryName;
+use crate::secret::EncryptedSecret;
 use crate::size;
 
 /// Shortest time between two backups, seconds.
@@ -158,16 +159,15 @@ pub struct LastBackup {
 }
 
 /// Schedule as it is stored, with the result of the last backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredBackupSchedule {
     /// Id of the cluster for which the schedule was made. A restored cluster has another one, and must not write to the
     /// backups of the old cluster.
     pub cluster_id: String,
     pub schedule: BackupSchedule,
     pub last: Option<LastBackup>,
-    /// Recovery key of the bucket, encrypted like the cluster's other secrets.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub encrypted_recovery_key: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "crate::secret::as_optional_text")]
+    pub encrypted_recovery_key: Option<EncryptedSecret>,
 }
 
 impl StoredBackupSchedule {

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::secret::EncryptedSecret;
 use crate::size;
 
 /// A bucket, and how nodes log in to it.
@@ -73,7 +74,8 @@ pub struct StoredBucket {
     pub settings: BucketSettings,
     /// Whether the server has refused a wrong checksum, so that uploads need not be read back.
     pub checks_uploads: bool,
-    pub encrypted_recovery_key: String,
+    #[serde(with = "crate::secret::as_text")]
+    pub encrypted_recovery_key: EncryptedSecret,
     pub backup: Option<BucketBackup>,
     pub sweep: Option<BucketSweep>,
 }

@@ -1,5 +1,7 @@
 //! JSON documents of the keys that encrypt stored secrets. They never contain a key itself.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +18,12 @@ pub struct EncryptionKey {
     pub key: String,
     /// Number of access keys whose secrets it encrypts.
     pub access_keys: u64,
+    /// Number of the stored secrets that it encrypts, by their kind.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, u64>,
+    /// Whether secrets need the key, and no node that responds has it.
+    #[serde(default)]
+    pub is_missing: bool,
 }
 
 /// Result of rotating the encryption keys.
@@ -27,6 +35,12 @@ pub struct KeyRotation {
     pub is_new: bool,
     /// Number of access keys whose secrets were encrypted again.
     pub access_keys: u64,
-    /// Number of access keys whose secrets cannot be decrypted. They are left unchanged.
+    /// Number of the secrets that were encrypted again, by their kind.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, u64>,
+    /// Number of secrets that cannot be decrypted. They are left unchanged.
     pub damaged: u64,
+    /// What these secrets belong to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreadable: Vec<String>,
 }

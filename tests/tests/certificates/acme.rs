@@ -83,9 +83,7 @@ fn a_certificate_stays_through_restarts_and_while_the_server_fails() {
     let first = nodes.new_certificate(0, &Value::Null);
 
     // The node's own file is not the only copy.
-    nodes.kill(0);
-    fs::remove_file(nodes.file("data-0/tls.pem")).expect("deleted");
-    nodes.spawn(0, &[]);
+    nodes.restart_with_only_a_new_key();
     assert_eq!((nodes.new_certificate(0, &Value::Null), pebble.counts()), (first.clone(), (1, 1)));
 
     pebble.stop();

@@ -84,6 +84,17 @@ impl Nodes {
         self.running[place].take().iter_mut().for_each(Daemon::kill);
     }
 
+    /// Rotates the encryption keys of a cluster of one node, and restarts it with only the new key and no certificate.
+    pub(crate) fn restart_with_only_a_new_key(&mut self) {
+        self.shoal(0, &["encryption-key", "rotate"]).assert_success();
+        self.kill(0);
+        let keys = fs::read_to_string(self.file("data-0/secrets.keys")).expect("the keys");
+        fs::write(self.file("data-0/secrets.keys"), keys.lines().last().expect("a key")).expect("written");
+        fs::remove_file(self.file("data-0/tls.pem")).expect("removed");
+        self.spawn(0, &[]);
+        self.wait_until_ready(0);
+    }
+
     pub(crate) fn wait_until_ready(&self, place: usize) {
         wait_for("the node to be ready", CLUSTER_TIMEOUT, || {
             let status = self.shoal(place, &["status", "--check"]);

@@ -108,7 +108,9 @@ fn an_edge_gets_only_the_names_that_were_allowed_and_follows_a_new_authority() {
 fn a_lost_key_of_the_authority_is_reported_and_can_be_replaced() {
     let _network = Namespace::enter();
     let mut nodes = Nodes::start(1, &PRIVATE, None);
-    let first = nodes.new_certificate(0, &Value::Null);
+    save_authority(&nodes);
+    nodes.restart_with_only_a_new_key();
+    let first = wait_until_trusted(&nodes, 0)["certificate"].take();
     nodes.kill(0);
     fs::remove_file(nodes.file("data-0/secrets.keys")).expect("deleted");
     nodes.spawn(0, &["--tls-names", "new.test"]);

@@ -184,3 +184,42 @@ fn the_key_of_secrets_is_rotated_while_access_keys_go_on() {
     let secrets = Client::anonymous(cluster.nodes[0].host()).post("/api/v1/secrets").send();
     assert_eq!(secrets.status, 401);
 }
+
+#[test]
+fn the_oldest_key_makes_room_for_the_sixty_fifth_also_at_a_node_that_was_away() {
+    let mut cluster = Cluster::start(3);
+    let (_, client) = create_access_key(&cluster.nodes[0]);
+    let rotate =
+        |node: &Server| _ = node.root().post("/api/v1/secrets").send_until_available().assert_status(200);
+    (1..64).for_each(|_| rotate(&cluster.nodes[0]));
+    let full = key_file(&cluster.nodes[0]);
+    assert_eq!(full.lines().count(), 64);
+    cluster.nodes[2].stop();
+    rotate(&cluster.nodes[0]);
+    cluster.nodes[2].restart();
+    tests::wait_until("the new key", tests::cluster::CLUSTER_TIMEOUT, || key_file(&cluster.nodes[2]) != full);
+    rotate(&cluster.nodes[2]);
+    for node in &cluster.nodes {
+        let retired = std::fs::read_to_string(node.data_dir().join("secrets.keys.retired")).expect("a file");
+        assert!(
+            retired.lines().eq(full.lines().take(2))
+                && key_file(node).lines().take(62).eq(full.lines().skip(2))
+        );
+        client.call(node.host(), "DescribeRepositories", &serde_json::json!({})).assert_status(200);
+    }
+}
+
+#[test]
+fn a_voter_is_removed_only_once_the_others_have_its_keys() {
+    let mut cluster = Cluster::start(3);
+    cluster.make_leader(0);
+    cluster.nodes[2].stop();
+    let (_, client) = create_access_key(&cluster.nodes[0]);
+    let leaving = tests::cluster::node_id(&cluster.nodes[1]).expect("an id");
+    let remove = |node: &Server| run_shoal(node, &["node", "remove", &leaving, "--force", "--yes"]);
+    assert!(String::from_utf8_lossy(&remove(&cluster.nodes[0]).stderr).contains("encryption keys"));
+    cluster.nodes[2].restart();
+    wait_until("the removal", CLUSTER_TIMEOUT, || remove(&cluster.nodes[0]).status.success());
+    assert!(key_file(&cluster.nodes[2]) == key_file(&cluster.nodes[0]), "a voter lacks the key");
+    wait_until_accepted(&client, &cluster.nodes[2]);
+}

@@ -249,6 +249,7 @@ impl<'a> Case<'a> {
                 team_robot::works_within_its_team(self.world, (&self.model, &self.content), robot, node)
             }
             Step::CollectGarbage => self.world.collect_garbage(),
+            Step::RotateKeys => self.world.rotate_keys(),
             Step::AdvanceClock => self.world.advance_clock(),
             Step::Restart(node) => {
                 // A crash may lose the newest entries.

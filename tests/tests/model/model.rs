@@ -465,6 +465,7 @@ impl Model {
             | Step::Export(_)
             | Step::CutOffEdge
             | Step::CollectGarbage
+            | Step::RotateKeys
             | Step::Advise(..)
             | Step::NameEdge
             | Step::UpdateSettings

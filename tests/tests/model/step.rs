@@ -238,6 +238,8 @@ pub(crate) enum Step {
     /// Cuts the edge off, checks what it serves, and connects it again.
     CutOffEdge,
     CollectGarbage,
+    /// Encrypts the stored secrets with a new key.
+    RotateKeys,
     /// Lets more than a day pass, which ends protections and the time in the trash, and collects the garbage.
     AdvanceClock,
     /// Kills a node and starts it again.
@@ -439,6 +441,7 @@ fn step(theme: Theme) -> impl Strategy<Value = Step> {
         theme.weight([5, 6, 1]) => Just(Step::CutOffEdge),
         theme.weight([2, 1, 1]) => Just(Step::CollectGarbage),
         theme.weight([12, 5, 3]) => Just(Step::AdvanceClock),
+        1 => Just(Step::RotateKeys),
         4 => Just(Step::UpdateSettings),
         1 => node().prop_map(Step::Restart),
     ]

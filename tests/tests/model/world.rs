@@ -171,6 +171,12 @@ impl World {
         ["collection"].into_iter().chain(of_bucket).try_for_each(|job| self.run_job(job))
     }
 
+    pub(crate) fn rotate_keys(&self) -> anyhow::Result<()> {
+        let rotation = Admin(&self.root()).post("secrets", &Value::Null)?;
+        ensure!(rotation["damaged"] == 0, "{rotation}");
+        Ok(())
+    }
+
     pub(crate) fn nodes() -> impl Iterator<Item = Node> {
         (0..FULL_NODES).map(Node::Full).chain([Node::Edge])
     }

@@ -252,7 +252,7 @@ impl PrincipalCommand {
             Self::PutPolicy { text, .. } | Self::TransferRobotToken { policy: text, .. } => text.len(),
             Self::ReplacePolicy { before, text, .. } => len(before) + len(text),
             Self::CreateAccessKey(CreateAccessKey { secret, .. })
-            | Self::ReencryptAccessKey { secret, .. } => secret.bytes.0.len(),
+            | Self::ReencryptAccessKey { secret, .. } => secret.bytes.len(),
             Self::CreateRobotToken(create) => create.name.len() + len(&create.policy),
             _ => 0,
         }

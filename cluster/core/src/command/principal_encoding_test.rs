@@ -42,7 +42,7 @@ fn any_entity() -> impl Strategy<Value = Entity> {
 }
 
 fn any_secret() -> impl Strategy<Value = EncryptedSecret> {
-    any::<(Vec<u8>, u32)>().prop_map(|(bytes, by)| EncryptedSecret { bytes: Redacted(bytes), key_number: by })
+    any::<(Vec<u8>, u32)>().prop_map(|(bytes, by)| EncryptedSecret { bytes, key_number: by })
 }
 
 fn any_login() -> impl Strategy<Value = SetLogin> {
@@ -156,7 +156,7 @@ fn commands_of_every_kind() -> Vec<PrincipalCommand> {
     let entity = |kind, name: &EntityName| Entity { account: account.clone(), kind, name: name.clone() };
     let (user, root) = (Owner::User(account.clone(), name.clone()), Owner::Root(account.clone()));
     let id: AccessKeyId = "AKIAIOSFODNN7EXAMPLE".parse().unwrap();
-    let sealed = |by| EncryptedSecret { bytes: Redacted(b"sealed".to_vec()), key_number: by };
+    let sealed = |by| EncryptedSecret { bytes: b"sealed".to_vec(), key_number: by };
     let hash = || Redacted("$hash".to_owned());
     let policy: PolicyName = "pull".parse().unwrap();
     let login = |owner: &Owner, password| SetLogin {

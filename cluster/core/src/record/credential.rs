@@ -1,18 +1,11 @@
 //! Records of access keys and robot tokens, and of revoked authorization tokens.
 
 use proto::grant::GrantPattern;
+pub use proto::secret::EncryptedSecret;
 use proto::wire::record as wire;
 
 use super::{Owner, Redacted, record};
 use crate::codec::{choice, wire_field};
-
-/// Secret, encrypted with a key that is not in the replicated state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EncryptedSecret {
-    pub bytes: Redacted<Vec<u8>>,
-    /// Number of the encryption key.
-    pub key_number: u32,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KeyState {
@@ -69,8 +62,8 @@ pub(crate) struct RevokedCountRecord {
 }
 
 choice!(KeyState: bool => { Active = true, Inactive = false });
-wire_field!(EncryptedSecret as (Vec<u8>, u32): |secret| (secret.bytes.0.clone(), secret.key_number), |fields| {
-    Some(EncryptedSecret { bytes: Redacted(fields.0), key_number: fields.1 })
+wire_field!(EncryptedSecret as (Vec<u8>, u32): |secret| (secret.bytes.clone(), secret.key_number), |fields| {
+    Some(EncryptedSecret { bytes: fields.0, key_number: fields.1 })
 });
 
 record!(AccessKeyRecord = AccessKey { created_ms; state = is_active } split {

@@ -96,10 +96,13 @@ pub enum RegistryDocument {
     TagWatch,
     /// A [`proto::cool_down::DeletionCount`], one for each cache.
     DeletionCount,
+    /// Number of an encryption key that has made room for a new one, one for each. Only in the cluster's default registry,
+    /// since [`crate::format_level::RETIRED_KEYS`].
+    RetiredKey,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -131,6 +134,7 @@ impl RegistryDocument {
         Self::Recall,
         Self::TagWatch,
         Self::DeletionCount,
+        Self::RetiredKey,
     ];
 
     /// Returns the number of the kind in keys and messages.
@@ -150,6 +154,7 @@ impl RegistryDocument {
             Self::Import | Self::Imported => format_level::IMPORTS,
             Self::Bucket => format_level::HOME_BUCKET,
             Self::Recall | Self::TagWatch | Self::DeletionCount => format_level::RECALLS,
+            Self::RetiredKey => format_level::RETIRED_KEYS,
             _ => format_level::OLDEST,
         }
     }

@@ -61,6 +61,7 @@ fn records_of_version_1_keep_their_bytes() {
     };
     check(&tag, "010a210144136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a12016d180220032804");
     let manifest = ManifestRecord {
+        route: None,
         media_type: media_type.clone(),
         size: 2,
         pushed_ms: 3,
@@ -236,7 +237,7 @@ fn records_of_principals_keep_their_bytes() {
     let account: AccountId = "000000000001".parse().unwrap();
     let key = AccessKeyRecord {
         owner: Owner::User(account.clone(), name),
-        secret: EncryptedSecret { bytes: Redacted(vec![7, 8]), key_number: 1 },
+        secret: EncryptedSecret { bytes: vec![7, 8], key_number: 1 },
         state: KeyState::Active,
         created_ms: 2,
     };

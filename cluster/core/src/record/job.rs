@@ -185,7 +185,7 @@ impl Job {
     }
 
     /// Returns whether the job belongs to this document of its registry, and so is deleted with the document.
-    pub(crate) fn serves(&self, kind: RegistryDocument, id: &DocumentId) -> bool {
+    pub fn serves(&self, kind: RegistryDocument, id: &DocumentId) -> bool {
         match self {
             Self::Backup => kind == RegistryDocument::Backup,
             Self::Vulndb => kind == RegistryDocument::Vulndb,

@@ -49,7 +49,7 @@ pub(super) fn release_event<V: ViewMut>(
     Ok(true)
 }
 
-pub(super) fn document_jobs<V: View>(view: &V, registry: &RegistryId) -> StateResult<Vec<Job>, V> {
+pub fn document_jobs<V: View>(view: &V, registry: &RegistryId) -> StateResult<Vec<Job>, V> {
     all_rows(view, &key::jobs_of_documents(registry), |row| row.parse())
 }
 

@@ -1,5 +1,6 @@
-//! `shoal encryption-key`: manages the keys that encrypt the secrets of access keys. The encryption keys are never
-//! shown.
+//! `shoal encryption-key`: manages the keys that encrypt stored secrets. The encryption keys are never shown.
+
+use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use proto::admin::encryption_keys::{EncryptionKey, EncryptionKeys, KeyRotation};
@@ -10,11 +11,11 @@ use crate::output::{columns, pairs};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List the encryption keys of the node at --url, newest first, and how many access keys each encrypts.
+    /// List the encryption keys of the full nodes, newest first, with the secrets that each encrypts, and keys that are missing.
     List(CommonArgs),
-    /// Create a new encryption key on all full nodes, and encrypt the secrets of all access keys with it.
+    /// Create a new encryption key on all full nodes, and encrypt all stored secrets with it.
     ///
-    /// The access keys themselves do not change. If a rotation is interrupted, the next one finishes it and creates no
+    /// The secrets themselves do not change. If a rotation is interrupted, the next one finishes it and creates no
     /// further key. Old encryption keys stay on the nodes, for existing STS sessions and for backups.
     Rotate(CommonArgs),
 }
@@ -24,16 +25,29 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::List(options) => options.get("secrets", table),
         Command::Rotate(options) => options.post("secrets", &(), |rotated: &KeyRotation| {
             let title = if rotated.is_new { "new key" } else { "key of an earlier rotation" };
-            pairs([
-                (title, rotated.key.clone()),
-                ("access keys encrypted again", rotated.access_keys.to_string()),
-                ("access keys that cannot be read", rotated.damaged.to_string()),
-            ])
+            let unreadable = rotated.unreadable.iter().map(|name| ("cannot be read", name.clone()));
+            let rows = [(title, rotated.key.clone()), ("encrypted again", describe(&rotated.secrets))];
+            pairs(
+                rows.into_iter()
+                    .chain([("secrets that cannot be read", rotated.damaged.to_string())])
+                    .chain(unreadable),
+            )
         }),
     }
 }
 
+fn describe(secrets: &BTreeMap<String, u64>) -> String {
+    let counts: Vec<String> = secrets.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    if counts.is_empty() { "-".to_owned() } else { counts.join(", ") }
+}
+
 fn table(keys: &EncryptionKeys) -> String {
-    let row = |key: &EncryptionKey| vec![key.key.clone(), key.access_keys.to_string()];
-    columns(&["KEY", "ACCESS KEYS"], keys.keys.iter().map(row))
+    let row = |key: &EncryptionKey| {
+        let state = if key.is_missing { "MISSING" } else { "present" };
+        vec![key.key.clone(), key.access_keys.to_string(), state.to_owned(), describe(&key.secrets)]
+    };
+    let advice = "\nCopy a secrets.keys with the missing keys into the data directory of a full node, and restart it. Or set \
+        these secrets anew.\n";
+    let advice = if keys.keys.iter().any(|key| key.is_missing) { advice } else { "" };
+    columns(&["KEY", "ACCESS KEYS", "STATE", "SECRETS"], keys.keys.iter().map(row)) + advice
 }

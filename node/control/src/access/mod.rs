@@ -11,6 +11,7 @@ pub mod resource_policies;
 pub mod secrets;
 pub mod sessions;
 pub mod signature;
+mod stored_secrets;
 pub mod sts;
 mod temporary_credentials;
 

@@ -3,136 +3,157 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::actor::Actor;
-use cluster::StateReader;
 use cluster_core::access::Action;
-use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
-use cluster_core::record::AccessKeyRecord;
-use cluster_core::state::principal::access_key;
+use cluster_core::command::Response;
+use cluster_core::record::RegistryDocument;
+use cluster_core::{format_level, state};
 use macros::boxed;
-use member::keyring::KeyringError;
+use member::keyring::{KeyringError, MAX_KEYS};
 use member::secrets::SecretsError;
 use proto::admin::encryption_keys::{EncryptionKey, EncryptionKeys, KeyRotation};
-use proto::credential::AccessKeyId;
+use proto::secret::SecretKind;
 
-use crate::error::UNEXPECTED_RESPONSE;
-use crate::{Control, Result};
+use super::stored_secrets::{self, StoredSecret};
+use crate::{Control, Error, Result, records};
 
-/// Access keys read from the state at once.
-const PAGE_SIZE: usize = 500;
 /// Maximum number of passes in which a rotation searches for secrets with an older key.
 const MAX_PASSES: usize = 5;
 
-/// Lists the encryption keys of this node, and the number of access keys that each encrypts.
+/// Lists the encryption keys of the full nodes and those that only secrets name, with the secrets that each encrypts.
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<EncryptionKeys> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
-    for_each_access_key(control, |_, record| *counts.entry(record.secret.key_number).or_default() += 1)?;
-    // Also lists keys that another node created and this node has not received yet.
-    let mut numbers = control.store.outbound().secrets.key_numbers();
-    numbers.reverse();
-    let unknown: Vec<u32> = counts.keys().copied().filter(|number| !numbers.contains(number)).collect();
-    let key = |number: u32| EncryptionKey {
-        key: format!("{number:08x}"),
-        access_keys: counts.get(&number).copied().unwrap_or(0),
+    let mut uses: BTreeMap<u32, BTreeMap<String, u64>> = BTreeMap::new();
+    for StoredSecret { kind, secret, .. } in all_secrets(control)? {
+        *uses.entry(secret.key_number).or_default().entry(kind.as_str().to_owned()).or_default() += 1;
+    }
+    let secrets = &control.store.outbound().secrets;
+    if !control.is_edge() {
+        secrets.newest_key_number().await?;
+    }
+    let held = secrets.key_numbers();
+    let unknown = uses.keys().filter(|number| !held.contains(number));
+    let key = |number: &u32| {
+        let secrets = uses.get(number).cloned().unwrap_or_default();
+        EncryptionKey {
+            key: format!("{number:08x}"),
+            access_keys: count_access_keys(&secrets),
+            secrets,
+            // An edge has no keys, and cannot tell.
+            is_missing: !held.contains(number) && !control.is_edge(),
+        }
     };
-    Ok(EncryptionKeys { keys: unknown.into_iter().chain(numbers).map(key).collect() })
+    Ok(EncryptionKeys { keys: unknown.chain(held.iter().rev()).map(key).collect() })
 }
 
-/// Creates an encryption key on a majority of the voters, and encrypts the secrets of all
-/// access keys with it. After a crash in between, some secrets still have the old key, which every node keeps. The next
-/// request completes the rotation without creating another key.
+fn count_access_keys(secrets: &BTreeMap<String, u64>) -> u64 {
+    secrets.get(SecretKind::AccessKey.as_str()).copied().unwrap_or(0)
+}
+
+/// Creates an encryption key on a majority of the voters, and encrypts all secrets with it. After a crash in between, some
+/// secrets still have the old key, which every node keeps. The next request completes the rotation.
 #[boxed]
 pub async fn rotate(control: &Control, actor: &Actor) -> Result<KeyRotation> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.metadata.wait_until_current().await?;
-    let current_number = control.store.outbound().secrets.newest_key_number().await?;
-    let (mut access_keys, mut damaged) = (0, BTreeSet::new());
-    // A secret that cannot be decrypted keeps its old key for ever, so it is no sign of an interrupted rotation.
-    let mut is_new = true;
-    for (id, record) in keys_to_reseal(control, current_number)? {
-        if unseal(control, &id, &record, &mut damaged).await?.is_some() {
-            is_new = false;
-            break;
-        }
+    let store = &control.store.outbound().secrets;
+    let mut number = store.newest_key_number().await?;
+    let is_new = !was_interrupted(control, number).await?;
+    if is_new {
+        make_room(control).await?;
+        number = store.rotate().await?;
     }
-    let number = if is_new { control.store.outbound().secrets.rotate().await? } else { current_number };
+    let (mut secrets, mut unreadable) = (BTreeMap::new(), BTreeSet::new());
     // Another node may have encrypted a secret with the old key meanwhile. The next pass finds it.
-    for _ in 0..MAX_PASSES {
+    for pass in 0.. {
         control.metadata.wait_until_current().await?;
-        let mut old = keys_to_reseal(control, number)?;
-        old.retain(|(id, _)| !damaged.contains(id));
+        let mut old = all_secrets(control)?;
+        old.retain(|stored| stored.secret.key_number != number && !unreadable.contains(&stored.name()));
         if old.is_empty() {
             break;
         }
-        for (id, record) in old {
-            if let Some(secret) = unseal(control, &id, &record, &mut damaged).await? {
-                access_keys += u64::from(reseal(control, id, &record, &secret).await?);
+        if pass == MAX_PASSES {
+            return Err(Error::conflict(
+                "some secrets still have an old key, because they keep changing: rotate again",
+            ));
+        }
+        for stored in old {
+            match unseal(control, &stored).await? {
+                Some(secret) if reseal(control, &stored, &secret).await? => {
+                    *secrets.entry(stored.kind.as_str().to_owned()).or_default() += 1;
+                }
+                Some(_) => {}
+                None => {
+                    tracing::warn!(secret = stored.name(), "a secret cannot be decrypted: set it anew");
+                    unreadable.insert(stored.name());
+                }
             }
         }
     }
-    let (key, damaged) = (format!("{number:08x}"), damaged.len() as u64);
-    tracing::info!(key, is_new, access_keys, damaged, "encryption key rotated");
-    Ok(KeyRotation { key, is_new, access_keys, damaged })
+    let (key, damaged) = (format!("{number:08x}"), unreadable.len() as u64);
+    tracing::info!(key, is_new, ?secrets, damaged, "encryption key rotated");
+    let (access_keys, unreadable) = (count_access_keys(&secrets), Vec::from_iter(unreadable));
+    Ok(KeyRotation { key, is_new, access_keys, secrets, damaged, unreadable })
 }
 
-/// Decrypts the secret of an access key. If it is damaged or its key is lost, adds the id to `damaged` instead.
-async fn unseal(
-    control: &Control,
-    id: &AccessKeyId,
-    record: &AccessKeyRecord,
-    damaged: &mut BTreeSet<AccessKeyId>,
-) -> Result<Option<Vec<u8>>> {
-    match control.store.outbound().secrets.unseal(id.as_str(), &record.secret).await {
+/// Only access keys show it, which a rotation takes last: earlier releases left all other secrets under the old keys. So
+/// does every release with a secret that cannot be decrypted.
+async fn was_interrupted(control: &Control, newest: u32) -> Result<bool> {
+    for stored in all_secrets(control)? {
+        let is_old = stored.kind == SecretKind::AccessKey && stored.secret.key_number != newest;
+        if is_old && unseal(control, &stored).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Retires the oldest key that no secret needs, if the nodes can take no further one.
+async fn make_room(control: &Control) -> Result<()> {
+    let held = control.store.outbound().secrets.key_numbers();
+    if held.len() < MAX_KEYS
+        || state::node::level(&control.metadata.read_local()?)? < format_level::RETIRED_KEYS
+    {
+        return Ok(());
+    }
+    let needed: BTreeSet<u32> = all_secrets(control)?.iter().map(|stored| stored.secret.key_number).collect();
+    let Some(oldest) = held[..MAX_KEYS - 1].iter().find(|number| !needed.contains(number)) else {
+        return Ok(());
+    };
+    let id = oldest.to_string().parse().map_err(Error::invalid)?;
+    control
+        .propose(records::put(control.default_registry(), RegistryDocument::RetiredKey, id, String::new()))
+        .await?;
+    control.metadata.wait_until_current().await?;
+    tracing::info!(key = format!("{oldest:08x}"), "an old encryption key moves to secrets.keys.retired");
+    Ok(())
+}
+
+fn all_secrets(control: &Control) -> Result<Vec<StoredSecret>> {
+    let reader = control.metadata.read_local()?;
+    Ok(tokio::task::block_in_place(|| stored_secrets::all(&reader))?)
+}
+
+/// `None`: the secret is damaged, or its key is lost.
+async fn unseal(control: &Control, stored: &StoredSecret) -> Result<Option<Vec<u8>>> {
+    match control.store.outbound().secrets.unseal(&stored.owner(), &stored.secret).await {
         Ok(secret) => Ok(Some(secret)),
         Err(
             SecretsError::KeyLost
             | SecretsError::Keyring(KeyringError::Damaged | KeyringError::UnknownKey(_)),
-        ) => {
-            tracing::warn!(access_key = %id, "secret of an access key cannot be read");
-            damaged.insert(id.clone());
-            Ok(None)
-        }
+        ) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
 
-fn keys_to_reseal(control: &Control, number: u32) -> Result<Vec<(AccessKeyId, AccessKeyRecord)>> {
-    let mut others = Vec::new();
-    for_each_access_key(control, |id, record| {
-        if record.secret.key_number != number {
-            others.push((id, record));
-        }
-    })?;
-    Ok(others)
-}
-
-fn for_each_access_key(control: &Control, mut visit: impl FnMut(AccessKeyId, AccessKeyRecord)) -> Result<()> {
-    let reader: StateReader = control.metadata.read_local()?;
-    let mut after = None;
-    loop {
-        let page = access_key::list_all(&reader, after.as_ref(), PAGE_SIZE)?;
-        after = page.items.last().map(|(id, _)| id.clone());
-        page.items.into_iter().for_each(|(id, record)| visit(id, record));
-        if !page.more {
-            return Ok(());
-        }
-    }
-}
-
-/// Encrypts the secret with the newest key. Returns false if the access key was deleted or encrypted again meanwhile,
-/// which needs no action.
-async fn reseal(control: &Control, id: AccessKeyId, record: &AccessKeyRecord, secret: &[u8]) -> Result<bool> {
-    let encrypted = control.store.outbound().secrets.seal(id.as_str(), secret).await?;
-    let command = PrincipalCommand::ReencryptAccessKey {
-        id,
-        previous_key_number: record.secret.key_number,
-        secret: encrypted,
-    };
-    match control.propose(Command::Principal(Box::new(command))).await? {
-        Response::PrincipalChanged => Ok(true),
-        Response::PrincipalRefused(PrincipalRefusal::Changed | PrincipalRefusal::NotFound(_)) => Ok(false),
-        Response::PrincipalRefused(refusal) => Err(refusal.into()),
-        _ => Err(UNEXPECTED_RESPONSE),
-    }
+/// Encrypts the secret with the newest key. Returns false if it was changed or deleted meanwhile.
+async fn reseal(control: &Control, stored: &StoredSecret, secret: &[u8]) -> Result<bool> {
+    let encrypted = control.store.outbound().secrets.seal(&stored.owner(), secret).await?;
+    // A document can have several secrets, so this must see the last replacement.
+    let command = stored.replacement(&control.metadata.read().await?, encrypted)?;
+    let Some(command) = command else { return Ok(false) };
+    Ok(matches!(
+        control.propose(command).await?,
+        Response::PrincipalChanged | Response::DocumentStored { .. }
+    ))
 }

@@ -17,6 +17,7 @@ use member::secrets::{SecretStore, SecretsError};
 use parking_lot::Mutex;
 use proto::credential::AccessKeyId;
 use proto::digest::Digest;
+use proto::secret::SecretOwner;
 use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey};
 
 use super::temporary_credentials;
@@ -123,7 +124,8 @@ impl SignatureVerifier {
         let signing_key = match self.cached_key(signed) {
             Some(cached) => cached,
             None => {
-                let secret = self.secrets.unseal(id.as_str(), &record.secret).await?;
+                let secret =
+                    self.secrets.unseal(&SecretOwner::access_key(id.as_str()), &record.secret).await?;
                 let secret: SecretKey = std::str::from_utf8(&secret).unwrap_or_default().parse()?;
                 SigningKey::derive(&secret, signed.scope())
             }

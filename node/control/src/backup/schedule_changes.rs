@@ -116,7 +116,7 @@ async fn store(
         if mode == Mode::Store {
             let stored_key = before.and_then(|before| {
                 Some((
-                    before.encrypted_recovery_key.as_deref()?,
+                    before.encrypted_recovery_key.as_ref()?,
                     before.schedule.has_same_target(&request.schedule),
                 ))
             });

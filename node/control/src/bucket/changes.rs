@@ -214,8 +214,8 @@ async fn prepare(
         }
     }
     let stored_key = match &current {
-        Some(current) => Some((&*current.stored.encrypted_recovery_key, true)),
-        None => schedule.and_then(|schedule| Some((schedule.encrypted_recovery_key.as_deref()?, false))),
+        Some(current) => Some((&current.stored.encrypted_recovery_key, true)),
+        None => schedule.and_then(|schedule| Some((schedule.encrypted_recovery_key.as_ref()?, false))),
     };
     let setup = Setup {
         location,

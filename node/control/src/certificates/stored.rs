@@ -1,10 +1,8 @@
 //! Helpers for the documents about certificates.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use cluster_core::record::{EncryptedSecret, Redacted};
 use member::keyring::KeyringError;
 use member::secrets::SecretsError;
+use proto::secret::{EncryptedSecret, SecretKind};
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
@@ -16,33 +14,24 @@ pub(super) const AUTHOR: &str = "certificates";
 
 /// A private key that only full nodes can decrypt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SealedKey {
-    /// Base64.
-    bytes: String,
-    key_number: u32,
-}
+pub(super) struct SealedKey(#[serde(with = "proto::secret::as_base64")] EncryptedSecret);
 
 impl SealedKey {
     /// Encrypts `text` for the document `id`.
     pub(super) async fn seal(control: &Control, id: &DocumentId, text: &str) -> Result<Self> {
-        let sealed = control.store.outbound().secrets.seal(&owner(id), text.as_bytes()).await?;
-        Ok(Self { bytes: STANDARD.encode(sealed.bytes.0), key_number: sealed.key_number })
+        let owner = SecretKind::CertificateKey.owner(control.default_registry(), id);
+        Ok(Self(control.store.outbound().secrets.seal(&owner, text.as_bytes()).await?))
     }
 
     /// `None`: the key is lost for good, as after a restore without `secrets.keys`.
     pub(super) async fn open(&self, control: &Control, id: &DocumentId) -> Result<Option<String>> {
-        let bytes = Redacted(STANDARD.decode(&self.bytes).unwrap_or_default());
-        let sealed = EncryptedSecret { bytes, key_number: self.key_number };
-        match control.store.outbound().secrets.unseal(&owner(id), &sealed).await {
+        let owner = SecretKind::CertificateKey.owner(control.default_registry(), id);
+        match control.store.outbound().secrets.unseal(&owner, &self.0).await {
             Ok(bytes) => Ok(String::from_utf8(bytes).ok()),
             Err(SecretsError::KeyLost | SecretsError::Keyring(KeyringError::Damaged)) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
-}
-
-fn owner(id: &DocumentId) -> String {
-    format!("certificate {id}")
 }
 
 pub(super) fn document_id(text: &str) -> Result<DocumentId> {

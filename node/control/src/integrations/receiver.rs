@@ -20,6 +20,7 @@ use proto::admin::event::EventInfo;
 use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
 use proto::integration::{EventFormat, Webhook};
+use proto::secret::SecretKind::{WebhookAuthorization, WebhookSecret, WebhookUrl};
 use proto::settings::DocumentId;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -100,7 +101,8 @@ impl StoredWebhook {
         name: &DocumentId,
     ) -> Result<(), CredentialError> {
         let login = Login { user: String::new(), password: self.webhook.url.clone(), realm: None };
-        self.encrypted_url = Some(credential::seal(secrets, registry, &url_id(name)?, None, &login).await?);
+        self.encrypted_url =
+            Some(credential::seal(secrets, &WebhookUrl.owner(registry, name), None, &login).await?);
         "(encrypted)".clone_into(&mut self.webhook.url);
         Ok(())
     }
@@ -113,23 +115,11 @@ impl StoredWebhook {
         name: &DocumentId,
     ) -> Result<(), CredentialError> {
         if let Some(url) = self.encrypted_url.take() {
-            self.webhook.url = credential::login(secrets, registry, &url_id(name)?, url).await?.password;
+            self.webhook.url =
+                credential::login(secrets, &WebhookUrl.owner(registry, name), url).await?.password;
         }
         Ok(())
     }
-}
-
-fn url_id(name: &DocumentId) -> Result<DocumentId, RegistryError> {
-    format!("webhook-url/{name}").parse().map_err(|_| RegistryError::Unexpected)
-}
-
-pub(crate) fn authorization_id(name: &DocumentId) -> Result<DocumentId, OutboundError> {
-    format!("webhook-authorization/{name}").parse().map_err(|_| OutboundError::Settings)
-}
-
-/// Returns the id of the webhook's secret.
-pub(crate) fn secret_id(name: &DocumentId) -> Result<DocumentId, OutboundError> {
-    format!("webhook/{name}").parse().map_err(|_| OutboundError::Settings)
 }
 
 impl WebhookReceiver {
@@ -152,15 +142,20 @@ impl WebhookReceiver {
         let StoredWebhook { webhook, secret, authorization, team, .. } = stored;
         let authorization = match authorization {
             Some(sealed) => Some(
-                credential::login(&store.outbound().secrets, registry_id, &authorization_id(name)?, sealed)
-                    .await?
-                    .password,
+                credential::login(
+                    &store.outbound().secrets,
+                    &WebhookAuthorization.owner(registry_id, name),
+                    sealed,
+                )
+                .await?
+                .password,
             ),
             None => None,
         };
         let url: Url = webhook.url.parse().map_err(|_| OutboundError::Settings)?;
         let login =
-            credential::login(&store.outbound().secrets, registry_id, &secret_id(name)?, secret).await?;
+            credential::login(&store.outbound().secrets, &WebhookSecret.owner(registry_id, name), secret)
+                .await?;
         let secret = login.password.strip_prefix("whsec_").and_then(|text| STANDARD.decode(text).ok());
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &secret.ok_or(OutboundError::Settings)?);
         let cluster = cluster.unwrap_or_default()[..4].iter().map(|byte| format!("{byte:02x}")).collect();

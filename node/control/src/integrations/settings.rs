@@ -11,6 +11,7 @@ use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
 use proto::integration::{Export, ImageFilter, Scanner, Webhook};
 use proto::name::RepositoryName;
+use proto::secret::SecretKind::{WebhookAuthorization, WebhookSecret};
 use proto::settings::DocumentId;
 use runtime::wall_clock::now_ms;
 use schemars::JsonSchema;
@@ -21,7 +22,7 @@ use store::credential;
 
 use super::exporter::Exporter;
 use super::manager::Manager;
-use super::receiver::{StoredWebhook, WebhookReceiver, authorization_id, secret_id};
+use super::receiver::{StoredWebhook, WebhookReceiver};
 use super::scanner::Adapter;
 use crate::documents::{Document, Edit, Field, Fields, Format, Members, field, stored_as_json};
 use crate::random::random;
@@ -210,8 +211,8 @@ impl IntegrationSettings for Webhook {
         let unreadable = |_| Error::conflict(NO_KEY);
         stored.decrypt_url(secrets, registry, name).await.map_err(unreadable)?;
         if let Some(sealed) = stored.authorization {
-            let id = authorization_id(name).map_err(Error::invalid)?;
-            let login = credential::login(secrets, registry, &id, sealed).await.map_err(unreadable)?;
+            let owner = WebhookAuthorization.owner(registry, name);
+            let login = credential::login(secrets, &owner, sealed).await.map_err(unreadable)?;
             stored.webhook.authorization = Some(login.password);
         }
         Ok(compared_webhook(&stored.webhook, stored.team.as_ref()))
@@ -247,18 +248,17 @@ impl IntegrationSettings for Webhook {
         let secrets = &control.store.outbound().secrets;
         let authorization = match self.authorization.take() {
             Some(password) => {
-                let (id, login) = (
-                    authorization_id(name).map_err(Error::invalid)?,
-                    Login { user: String::new(), password, realm: None },
-                );
-                Some(credential::seal(secrets, registry, &id, None, &login).await?)
+                let login = Login { user: String::new(), password, realm: None };
+                Some(
+                    credential::seal(secrets, &WebhookAuthorization.owner(registry, name), None, &login)
+                        .await?,
+                )
             }
             None => None,
         };
         let password = format!("whsec_{}", STANDARD.encode(random::<SECRET_BYTES>()?));
         let login = Login { user: String::new(), password, realm: None };
-        let id = secret_id(name).map_err(Error::invalid)?;
-        let secret = credential::seal(secrets, registry, &id, None, &login).await?;
+        let secret = credential::seal(secrets, &WebhookSecret.owner(registry, name), None, &login).await?;
         let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None, authorization, team };
         new.encrypt_url(secrets, registry, name).await?;
         // A webhook that exists keeps its secret, because its receiver knows that.

@@ -6,7 +6,7 @@
 use cluster_core::command::Command;
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{EncryptedSecret, Redacted, RegistryDocument};
+use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use gates::Gates;
 use gates::gate::cosign;
@@ -17,6 +17,7 @@ use proto::gate::TrustedKey;
 use proto::identity::RegistryId;
 use proto::public_key::p256_pem;
 use proto::role::Role;
+use proto::secret::{EncryptedSecret, SecretKind};
 use proto::settings::DocumentId;
 use proto::signing::SigningRules;
 use ring::rand::SystemRandom;
@@ -54,15 +55,8 @@ impl From<SigningError> for JobError {
 struct StoredKey {
     /// Public key, in PEM.
     pem: String,
-    /// The encrypted private key.
-    sealed: Vec<u8>,
-    /// Number of the key that encrypted `sealed`.
-    by: u32,
-}
-
-/// Returns the name that a private key is encrypted for, so that it can be decrypted for this profile only.
-fn encryption_owner(registry: &RegistryId, profile: &DocumentId) -> String {
-    format!("signing key {registry}/{profile}")
+    #[serde(flatten)]
+    private: EncryptedSecret,
 }
 
 /// Returns the ARNs of the profiles that sign images of a repository.
@@ -156,10 +150,12 @@ async fn signing_key(
             find().await?.ok_or(SigningError::Unusable)?
         }
     };
-    let StoredKey { sealed, by, .. } =
-        serde_json::from_str(&stored.text).map_err(|_| SigningError::Unusable)?;
-    let sealed = EncryptedSecret { bytes: Redacted(sealed), key_number: by };
-    let private = store.outbound().secrets.unseal(&encryption_owner(registry_id, profile), &sealed).await?;
+    let StoredKey { private, .. } = serde_json::from_str(&stored.text).map_err(|_| SigningError::Unusable)?;
+    let private = store
+        .outbound()
+        .secrets
+        .unseal(&SecretKind::SigningKey.owner(registry_id, profile), &private)
+        .await?;
     parse_key_pair(&private)
 }
 
@@ -172,9 +168,8 @@ async fn make_signing_key(
     let private = private.map_err(|_| SecretsError::NoRandomness)?;
     let pem = p256_pem(parse_key_pair(private.as_ref())?.public_key().as_ref());
     let secrets = &store.outbound().secrets;
-    let EncryptedSecret { bytes: Redacted(sealed), key_number: by } =
-        secrets.seal(&encryption_owner(registry_id, profile), private.as_ref()).await?;
-    let text = serde_json::to_string(&StoredKey { pem, sealed, by }).map_err(|_| SigningError::Unusable)?;
+    let private = secrets.seal(&SecretKind::SigningKey.owner(registry_id, profile), private.as_ref()).await?;
+    let text = serde_json::to_string(&StoredKey { pem, private }).map_err(|_| SigningError::Unusable)?;
     let (id, condition) = (profile.clone(), DocumentCondition::Create);
     let put = PutRegistryDocument {
         registry: registry_id.clone(),

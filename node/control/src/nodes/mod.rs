@@ -204,6 +204,11 @@ pub async fn remove(control: &Control, actor: &Actor, id: String, query: Removal
     {
         return Err(still_needed(node, &format!("other nodes still have to copy {count} of its blobs")));
     }
+    if !control.is_edge() && !control.store.outbound().secrets.hand_over(node).await? {
+        return Err(Error::conflict(
+            "too few of the other voters have the encryption keys yet: start those that are down, and try again",
+        ));
+    }
     let removal = if query.force { Removal::Forced } else { Removal::Drained };
     match control.propose(Command::Node(Box::new(NodeCommand::Remove { node, removal }))).await? {
         Response::NodeRemoved => {

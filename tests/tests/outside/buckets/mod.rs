@@ -5,6 +5,7 @@ mod home;
 mod logins;
 mod pruning;
 mod restore;
+mod rotation;
 
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};

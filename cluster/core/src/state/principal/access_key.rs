@@ -18,7 +18,7 @@ pub(super) fn create<V: ViewMut>(
     create: CreateAccessKey,
 ) -> CommandResult<(), V> {
     let CreateAccessKey { id, owner, secret } = create;
-    check_limit(secret.bytes.0.len(), Limit::Text)?;
+    check_limit(secret.bytes.len(), Limit::Text)?;
     check_owner(view, &owner)?;
     if let Some(record) = access_key(view, &id)? {
         let is_same = (&record.owner, &record.secret) == (&owner, &secret);
@@ -48,7 +48,7 @@ pub(super) fn reencrypt<V: ViewMut>(
     previous_key_number: u32,
     secret: EncryptedSecret,
 ) -> CommandResult<(), V> {
-    check_limit(secret.bytes.0.len(), Limit::Text)?;
+    check_limit(secret.bytes.len(), Limit::Text)?;
     let record = existing(view, id)?;
     if record.secret == secret {
         return Ok(());

@@ -233,7 +233,7 @@ impl Model {
         for number in 0..6 {
             let key = access_key::access_key(view, &key_id(number)).unwrap();
             let key =
-                key.map(|key| (owner_text(&key.owner), key.secret.bytes.0[0], key.state == KeyState::Active));
+                key.map(|key| (owner_text(&key.owner), key.secret.bytes[0], key.state == KeyState::Active));
             assert_eq!(key.as_ref(), self.keys.get(&number));
             let token = robot_token::robot_token(view, &[number; 16]).unwrap();
             let token = token.map(|token| (owner_text(&token.owner), token.expires_ms));

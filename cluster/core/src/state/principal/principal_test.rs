@@ -361,14 +361,14 @@ fn an_access_key_is_found_by_id_and_by_owner_and_sealed_again() {
     cluster.done(state(&id, KeyState::Inactive));
     cluster.refused(state(&unknown, KeyState::Active), PrincipalRefusal::NotFound(ResourceKind::AccessKey));
     let reencrypt = |before_by, byte, by| {
-        let sealed = EncryptedSecret { bytes: Redacted(vec![byte]), key_number: by };
+        let sealed = EncryptedSecret { bytes: vec![byte], key_number: by };
         PrincipalCommand::ReencryptAccessKey { id: key_id(2), previous_key_number: before_by, secret: sealed }
     };
     cluster.done(reencrypt(1, 20, 2));
     cluster.refused(reencrypt(1, 21, 3), PrincipalRefusal::Changed);
     let record = access_key::access_key(&cluster.view, &id).unwrap().unwrap();
     assert_eq!((record.owner, record.state), (user("alice"), KeyState::Inactive));
-    assert_eq!(record.secret, EncryptedSecret { bytes: Redacted(vec![20]), key_number: 2 });
+    assert_eq!(record.secret, EncryptedSecret { bytes: vec![20], key_number: 2 });
     let ids: Vec<_> = access_key::access_keys(&cluster.view, &user("alice")).unwrap();
     assert_eq!(ids.iter().map(|(id, _)| id.clone()).collect::<Vec<_>>(), [key_id(2), key_id(3)]);
     cluster.done(PrincipalCommand::DeleteAccessKey { id: id.clone() });

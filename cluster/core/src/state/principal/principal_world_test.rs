@@ -81,7 +81,7 @@ pub(super) fn put_policy(entity: Entity, policy: &str, text: &str) -> PrincipalC
 }
 
 pub(super) fn create_key(number: u8, owner: Owner, secret: u8) -> PrincipalCommand {
-    let sealed = EncryptedSecret { bytes: Redacted(vec![secret]), key_number: 1 };
+    let sealed = EncryptedSecret { bytes: vec![secret], key_number: 1 };
     PrincipalCommand::CreateAccessKey(CreateAccessKey { id: key_id(number), owner, secret: sealed })
 }
 

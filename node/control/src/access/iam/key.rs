@@ -8,6 +8,7 @@ use cluster_core::record::{AccessKeyRecord, KeyState};
 use cluster_core::state::principal::access_key;
 use proto::admin::iam::{AccessKey, AccessKeyInfo, AccessKeys};
 use proto::credential::AccessKeyId;
+use proto::secret::SecretOwner;
 
 use super::{Error, IamRequest, IamResponse, Result, respond};
 use crate::random::random;
@@ -20,7 +21,13 @@ pub(super) async fn create(iam: &IamRequest<'_>, user: Option<&str>) -> IamRespo
     let owner = iam.authorize_owner("iam:CreateAccessKey", user)?;
     let id = AccessKeyId::of(random()?);
     let secret = STANDARD.encode(random::<SECRET_SIZE>()?);
-    let encrypted = iam.control.store.outbound().secrets.seal(id.as_str(), secret.as_bytes()).await?;
+    let encrypted = iam
+        .control
+        .store
+        .outbound()
+        .secrets
+        .seal(&SecretOwner::access_key(id.as_str()), secret.as_bytes())
+        .await?;
     let command = CreateAccessKey { id: id.clone(), owner, secret: encrypted };
     iam.control.change_principal(PrincipalCommand::CreateAccessKey(command)).await?;
     respond(&AccessKey { id: id.to_string(), secret })

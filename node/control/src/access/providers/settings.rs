@@ -6,9 +6,10 @@ use auth::provider::{ProviderClient, StoredProvider};
 use auth::provider_keys::KeyReadError;
 use node_core::http::public_url::PublicUrl;
 use proto::admin::providers::ProviderSettings;
-use proto::identity::{AccountId, RegistryId};
+use proto::identity::RegistryId;
 use proto::oidc::keys::parse_key_set;
 use proto::oidc::{ProviderName, discovery};
+use proto::secret::SecretKind;
 
 use super::{keys, new_generation};
 use crate::{Control, Error, Result};
@@ -26,11 +27,6 @@ pub(super) fn name_of_new(settings: &ProviderSettings) -> Result<ProviderName> {
     let issuer = settings.issuer.as_deref().ok_or_else(|| Error::invalid("a provider needs an issuer"))?;
     discovery::document_url(issuer).map_err(Error::invalid)?;
     settings.name.clone().map_or_else(|| ProviderName::of_issuer(issuer).map_err(Error::invalid), Ok)
-}
-
-/// Returns the name for which the client secret is encrypted, so that it cannot be moved to another provider.
-pub(super) fn secret_owner(account: &AccountId, name: &ProviderName) -> String {
-    name.arn(account)
 }
 
 fn check_words(what: &str, words: &[String]) -> Result<()> {
@@ -164,8 +160,8 @@ async fn client(
             return Err(Error::invalid("a client secret has 1 to 4096 bytes"));
         }
         (Some(secret), _) => {
-            let owner = secret_owner(&registry.account, name);
-            Some(control.store.outbound().secrets.seal_as_text(&owner, secret.as_bytes()).await?)
+            let owner = SecretKind::ClientSecret.owner(registry, name);
+            Some(control.store.outbound().secrets.seal(&owner, secret.as_bytes()).await?)
         }
         // Otherwise whoever may change a provider could have the secret sent to a server of their own.
         (None, Some(_)) if is_new_issuer => {

@@ -12,14 +12,15 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use macros::boxed;
 use outgoing::{CodeExchange, IssuerError, ServerError as _, Url};
 use proto::admin::providers::{SignInOption, SignInOptions};
-use proto::identity::AccountId;
+use proto::identity::{AccountId, RegistryId};
 use proto::oidc::ProviderName;
 use proto::oidc::discovery::Endpoints;
 use proto::oidc::person::{code_challenge, needs_userinfo};
 use proto::oidc::token::{Claims, ProviderToken, quoted};
+use proto::secret::SecretKind;
 use serde::{Deserialize, Serialize};
 
-use super::{NOT_FOUND, for_people, keys, redirect_uri, settings};
+use super::{NOT_FOUND, for_people, keys, redirect_uri};
 use crate::random::random;
 use crate::{Control, Error, Result};
 
@@ -290,8 +291,10 @@ async fn identify(
     let ((client, endpoints), issuer) = (client_and_endpoints(provider)?, keys(control).client_of(provider)?);
     let secret = match &client.secret {
         Some(sealed) => {
-            let owner = settings::secret_owner(&provider.account, &provider.name);
-            let secret = control.store.outbound().secrets.unseal_text(&owner, sealed).await;
+            let registry =
+                RegistryId { account: provider.account.clone(), ..control.default_registry().clone() };
+            let owner = SecretKind::ClientSecret.owner(&registry, &provider.name);
+            let secret = control.store.outbound().secrets.unseal(&owner, sealed).await.ok();
             let lost = "the client secret cannot be decrypted: set it again with `shoal provider update`";
             Some(
                 secret

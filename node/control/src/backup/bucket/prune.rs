@@ -11,6 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use outgoing::Bucket;
 use proto::bucket::layout::{backup_object, blob_object};
 use proto::encrypted_backup::RecoveryKey;
+use proto::secret::EncryptedSecret;
 use store::Store;
 
 use super::error::BucketBackupError;
@@ -28,7 +29,7 @@ const MAX_CONCURRENT_DELETIONS: usize = 16;
 pub(super) struct WriteGuard {
     cluster_id: String,
     run_number: Option<u64>,
-    encrypted_recovery_key: Option<String>,
+    encrypted_recovery_key: Option<EncryptedSecret>,
 }
 
 impl WriteGuard {

@@ -1,5 +1,6 @@
 //! Prepares a bucket for its use: tests the permissions, chooses the recovery key, and makes this cluster the owner.
 
+use proto::secret::{EncryptedSecret, SecretOwner};
 use std::time::Duration;
 
 use cluster::StateReader;
@@ -45,14 +46,14 @@ pub(crate) struct Setup<'a> {
     /// Recovery key that the operator has given.
     pub(crate) given_key: Option<&'a str>,
     /// Encrypted recovery key that the cluster has, and whether it was chosen for this bucket.
-    pub(crate) stored_key: Option<(&'a str, bool)>,
+    pub(crate) stored_key: Option<(&'a EncryptedSecret, bool)>,
     /// Whether the operator has asked for a new recovery key.
     pub(crate) replaces_key: bool,
 }
 
 pub(crate) struct PreparedBucket {
     /// Recovery key for the stored settings.
-    pub(crate) encrypted_key: String,
+    pub(crate) encrypted_key: EncryptedSecret,
     /// Recovery key that the operator does not have yet.
     pub(crate) new_key: Option<RecoveryKey>,
     pub(crate) notes: Vec<String>,
@@ -200,11 +201,9 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
     let checks_uploads = *is_home && bucket.checks_uploads().await.map_err(|error| refused(&error))?;
     let key = chosen.cloned().map_or_else(random_key, Ok)?;
     let encrypted_key = match encrypted.filter(|_| stored.as_ref() == Some(&key)) {
-        // A running backup ends if this text changes.
-        Some(encrypted) => encrypted.to_owned(),
-        None => {
-            store.outbound().secrets.seal_as_text(super::ENCRYPTION_OWNER, key.reveal().as_bytes()).await?
-        }
+        // A running backup ends if this changes.
+        Some(encrypted) => encrypted.clone(),
+        None => store.outbound().secrets.seal(&SecretOwner::recovery_key(), key.reveal().as_bytes()).await?,
     };
     let had_own_backups = content.owner == Some(Owner { is_home: false, ..own.clone() });
     if content.owner.as_ref() != Some(&own) {

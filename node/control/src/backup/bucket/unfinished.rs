@@ -44,7 +44,7 @@ impl BucketBackup {
         if let Ok(uploads @ 1..) = aborted {
             tracing::info!(bucket = %bucket.url(), uploads, "aborted the unfinished uploads of earlier backups");
         }
-        let key = super::decrypt_recovery_key(store, current.stored.encrypted_recovery_key.as_deref()).await;
+        let key = super::decrypt_recovery_key(store, current.stored.encrypted_recovery_key.as_ref()).await;
         let key = key.ok_or(BucketBackupError::NoRecoveryKey)?;
         let state = metadata::send(store, &bucket, &key, name, export).await?;
         let stored = StoredBlobs::list(&bucket).await?;
