@@ -13,6 +13,7 @@
 //! A file that is incomplete, altered or of another version is an error. Its content must not be used before the end
 //! was checked, so a reader that applies a backup reads it twice.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::{Algorithm, Digest, Hasher};
@@ -42,6 +43,36 @@ pub struct BackupHeader {
     /// Whether the backup was written to the home of its blobs, so that a restore can leave them there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_in_home_bucket: bool,
+    /// Empty in a backup by hand, and in one that goes to another registry.
+    #[serde(default)]
+    pub ancestry: Ancestry,
+}
+
+/// How a cluster's state is related to the backups in one place. A restore, or a machine that is set back to a snapshot,
+/// starts a new line of backups, and abandons the later part of the old one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ancestry {
+    /// Backup that the cluster has begun last. The state in that backup names it too.
+    pub latest: Option<String>,
+    /// Backup from which `latest` continues.
+    pub parent: Option<String>,
+    pub abandoned: Vec<AbandonedBackup>,
+}
+
+impl Ancestry {
+    /// Returns the abandoned backups that are still kept.
+    pub fn kept(&self, now_ms: u64) -> Vec<AbandonedBackup> {
+        self.abandoned.iter().filter(|backup| now_ms < backup.until_ms).cloned().collect()
+    }
+}
+
+/// The last backup of an abandoned line. It may have changes that the cluster lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AbandonedBackup {
+    pub name: String,
+    /// Time until which it does not expire, milliseconds since 1970.
+    pub until_ms: u64,
 }
 
 /// Blob that the saved state refers to. The backup does not contain its bytes.

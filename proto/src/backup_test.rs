@@ -10,6 +10,7 @@ fn sample() -> (Vec<Frame>, Vec<u8>) {
         time_ms: 5,
         release: "1.2.3".into(),
         is_in_home_bucket: false,
+        ancestry: Default::default(),
     };
     let blob = ReferencedBlob {
         digest: "sha256:00".into(),
@@ -60,4 +61,23 @@ fn every_flipped_bit_and_every_truncation_is_refused() {
     }
     assert!(read(&[&bytes[..], b"x"].concat(), 16).is_err());
     assert_eq!(read(b"hello", 16), Err(BackupError::UnsupportedFormat));
+}
+
+#[test]
+fn the_counts_leave_out_the_clusters_own_repositories() {
+    let Frame::Head(head) = &sample().0[0] else { panic!("no head") };
+    let mut encoder = Encoder::new(head);
+    for key in [
+        "r1\0local\0system",
+        "r1\0system\0advisories",
+        "t1\0system\0a\0v1",
+        "m1\0system\0a\0x",
+        "t1\0local\0a\0v1",
+    ] {
+        encoder.pair(key.as_bytes(), b"");
+    }
+    encoder.end();
+    let (_, counts) =
+        crate::backup_file::BackupReader::new(&encoder.take()[..], "file".as_ref()).verify().expect("valid");
+    assert_eq!((counts.repositories, counts.tags, counts.manifests), (1, 1, 0));
 }

@@ -53,6 +53,8 @@ pub(super) struct BackupSource {
     pub(super) location: Option<BucketLocation>,
     /// Keys of the saved cluster's secrets. Only backups in a bucket have them.
     pub(super) keys: Vec<SavedKey>,
+    /// Newest backup in the bucket, if that is another one.
+    pub(super) later: Option<String>,
     /// Deletes `file` if it was downloaded.
     _download: Option<TempPath>,
 }
@@ -82,6 +84,7 @@ impl BackupSource {
                 blobs: blobs.map(|dir| BlobSource::Directory(dir.to_owned())),
                 location: None,
                 keys: Vec::new(),
+                later: None,
                 _download: None,
             }),
         }
@@ -117,6 +120,7 @@ impl BackupSource {
             blobs: Some(BlobSource::Bucket(bucket, OnceCell::new())),
             location: Some(location),
             keys,
+            later: backups.last().filter(|newest| *newest != backup).map(|newest| newest.name.clone()),
             _download: Some(download),
         })
     }

@@ -124,6 +124,11 @@ impl Restore {
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
         self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())?;
+        if let Some(later) = &source.later {
+            warn(&format!(
+                "the bucket has later backups. Once this cluster takes over, the last one, {later}, stays for 7 days"
+            ));
+        }
         warn(PAUSED_JOBS);
         if has_bucket {
             warn(READ_ONLY_BUCKET);

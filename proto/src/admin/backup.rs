@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketLocation;
+use crate::backup::{AbandonedBackup, Ancestry};
 use crate::bucket::{BucketKind, BucketUrl, BucketUrlError};
 use crate::name::RepositoryName;
 use crate::secret::EncryptedSecret;
@@ -168,6 +169,8 @@ pub struct StoredBackupSchedule {
     pub last: Option<LastBackup>,
     #[serde(default, skip_serializing_if = "Option::is_none", with = "crate::secret::as_optional_text")]
     pub encrypted_recovery_key: Option<EncryptedSecret>,
+    #[serde(default)]
+    pub ancestry: Ancestry,
 }
 
 impl StoredBackupSchedule {
@@ -179,7 +182,7 @@ impl StoredBackupSchedule {
 }
 
 /// Schedule and state of the cluster's backups.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupStatus {
     /// Absent: there are no scheduled backups.
     pub schedule: Option<BackupSchedule>,
@@ -189,6 +192,8 @@ pub struct BackupStatus {
     pub next_ms: Option<u64>,
     /// Why the last attempt failed, or why none will start.
     pub failure: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned: Vec<AbandonedBackup>,
 }
 
 impl LastBackup {
@@ -258,6 +263,7 @@ mod tests {
             schedule,
             last: None,
             encrypted_recovery_key: None,
+            ancestry: Ancestry::default(),
         };
         assert_eq!(stored.next_ms(), 0);
         stored.last = Some(last);

@@ -1,10 +1,16 @@
 //! JSON documents of the bucket that is the home of the cluster's blobs. All times are milliseconds since 1970.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::{AbandonedBackup, Ancestry};
 use crate::secret::EncryptedSecret;
 use crate::size;
+
+/// Words in the reason of each failure for which a bucket lacks space. Nodes report their failures as texts.
+pub const BUCKET_IS_FULL: &str = "the bucket is full";
 
 /// A bucket, and how nodes log in to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -78,6 +84,11 @@ pub struct StoredBucket {
     pub encrypted_recovery_key: EncryptedSecret,
     pub backup: Option<BucketBackup>,
     pub sweep: Option<BucketSweep>,
+    #[serde(default)]
+    pub ancestry: Ancestry,
+    /// The largest unused objects with the times since which they are so, while the bucket has no room for `SWEEP`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unused_objects: BTreeMap<String, u64>,
 }
 
 /// The newest backup of the metadata.
@@ -152,6 +163,8 @@ pub struct BucketSummary {
     pub is_counting: bool,
     pub backup: Option<BucketBackup>,
     pub sweep: Option<BucketSweep>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned: Vec<AbandonedBackup>,
 }
 
 impl BucketSummary {

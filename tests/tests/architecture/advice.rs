@@ -65,6 +65,7 @@ const ADVICE: &[(ProblemKind, Advice)] = &[
         CoolDownStuck,
         AppliedBy("a_tag_whose_images_upstream_deletes_too_early_is_a_problem_until_the_advice_is_followed"),
     ),
+    (AbandonedBackup, NotApplied("the command only shows the backups; the reminder ends after a week")),
     (DeletionsDenied, NotApplied("the command is aws, and only shows the policy of the other account")),
     (RobotExpires, AppliedBy("an_expiring_token_of_another_account_is_revoked")),
     (PasswordExpires, AppliedBy("the_advice_ends_the_problems_of_a_user_who_no_longer_signs_in")),

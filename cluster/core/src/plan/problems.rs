@@ -3,6 +3,7 @@
 //! `GET /api/v1/status`, `shoal status` and the web console show them. To add a kind of problem, add a field to
 //! [`ClusterFacts`], a [`ProblemKind`], and a function that returns the [`Problem`].
 
+mod abandoned;
 mod bucket;
 mod cache;
 mod certificate;
@@ -44,6 +45,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
     problems.extend(bucket::bucket_problems(facts));
+    problems.extend(abandoned::abandoned_backups(facts));
     problems.extend(login::refused_logins(&facts.nodes));
     problems.extend(facts.set_aside.iter().map(set_aside::set_aside));
     problems.extend(facts.incomplete_imports.iter().map(set_aside::incomplete_import));

@@ -87,6 +87,9 @@ struct Summary {
     index: u64,
     time_ms: u64,
     release: String,
+    /// Scheduled backup from which this one continues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parent: Option<String>,
     #[serde(flatten)]
     counts: BackupCounts,
     /// Present only after `save --blobs`.
@@ -195,8 +198,8 @@ fn list(file: &Path, output: Format) -> Result<(), ClientError> {
 }
 
 fn show(output: Format, head: &BackupHeader, counts: BackupCounts, copied: Option<CopiedBlobs>) -> String {
-    let BackupHeader { cluster_id, index, time_ms, release, .. } = head.clone();
-    let summary = Summary { cluster_id, index, time_ms, release, counts, copied };
+    let BackupHeader { cluster_id, index, time_ms, release, ancestry, .. } = head.clone();
+    let summary = Summary { cluster_id, index, time_ms, release, parent: ancestry.parent, counts, copied };
     render(output, &summary, |summary| {
         let mut rows = vec![
             ("cluster", summary.cluster_id.clone()),
@@ -208,6 +211,7 @@ fn show(output: Format, head: &BackupHeader, counts: BackupCounts, copied: Optio
             ("manifests", counts.manifests.to_string()),
             ("blobs needed", format!("{}, {}", counts.blobs, bytes(counts.blob_bytes))),
         ];
+        rows.extend(summary.parent.clone().map(|parent| ("continues from", parent)));
         if let Some(copied) = summary.copied {
             let text = format!("{}, {}; {} already there", copied.blobs, bytes(copied.bytes), copied.kept);
             rows.push(("blobs copied", text));

@@ -11,7 +11,7 @@ use proto::bucket::BucketUrl;
 use serde_json::{Value, json};
 
 use super::backup::bucket::{BucketServerArgs, read_recovery_key};
-use super::backup::schedule::describe_key;
+use super::backup::schedule::{abandoned_row, describe_key};
 use super::setting::{self, ChangeArgs, UnsetArgs};
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
@@ -189,6 +189,7 @@ fn table(status: &BucketStatus) -> String {
         ),
         ("newest backup", backup.unwrap_or_else(|| "none of this cluster yet".to_owned())),
     ];
+    rows.extend(bucket.abandoned.iter().map(abandoned_row));
     if let Some(sweep) = bucket.sweep {
         rows.push(("last sweep", format!("{}; deleted: {}", format_time(sweep.time_ms), sweep.deleted)));
         rows.extend([

@@ -144,6 +144,7 @@ fn the_picture_shows_the_bucket_with_its_state() {
         is_counting: false,
         backup: None,
         sweep: None,
+        abandoned: Vec::new(),
     });
     for text in [
         "3 of each blob that the bucket lacks",

@@ -12,7 +12,7 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::task::spawn_blocking;
 
-use super::retention::{UNFINISHED_PREFIX, delete_expired};
+use super::retention::UNFINISHED_PREFIX;
 use super::state_export::StateExport;
 use crate::job_run::error::JobError;
 
@@ -26,22 +26,23 @@ pub(super) struct BackupDirectory {
     state: TempPath,
 }
 
+/// Fails if the directory does not exist or lacks the last backup: then a volume is probably not mounted, and the backup
+/// would fill another disk.
+pub(super) async fn check_mounted(path: &Path, last: Option<&LastBackup>) -> Result<(), JobError> {
+    if !tokio::fs::metadata(path).await.is_ok_and(|found| found.is_dir()) {
+        return Err(JobError::NoBackupDirectory(path.to_owned()));
+    }
+    if let Some(last) = last.map(|last| backup_file(path, &last.name))
+        && tokio::fs::metadata(&last).await.is_err()
+    {
+        return Err(JobError::LastBackupMissing(last));
+    }
+    Ok(())
+}
+
 impl BackupDirectory {
-    /// Writes the metadata. Fails if the directory does not exist or lacks the last backup: then a volume is probably
-    /// not mounted, and the backup would fill another disk.
-    pub(super) async fn start(
-        path: PathBuf,
-        last: Option<&LastBackup>,
-        mut export: StateExport,
-    ) -> Result<Self, JobError> {
-        if !tokio::fs::metadata(&path).await.is_ok_and(|found| found.is_dir()) {
-            return Err(JobError::NoBackupDirectory(path));
-        }
-        if let Some(last) = last.map(|last| backup_file(&path, &last.name))
-            && tokio::fs::metadata(&last).await.is_err()
-        {
-            return Err(JobError::LastBackupMissing(last));
-        }
+    /// Writes the metadata.
+    pub(super) async fn start(path: PathBuf, mut export: StateExport) -> Result<Self, JobError> {
         let (mut file, state) = create_unfinished(&path, &path).await?;
         loop {
             let (rest, part) = export.next_part(CHUNK_SIZE).await?;
@@ -85,22 +86,16 @@ impl BackupDirectory {
         renamed.map_err(|refused| failed(&self.path)(refused.error))
     }
 
-    /// Gives the backup its name, after all blobs, and deletes the oldest backups beyond `keep`. Returns the reason if
-    /// the deletion fails.
-    pub(super) async fn finish(self, name: &str, keep: u32) -> Result<Option<String>, JobError> {
+    /// Gives the backup its name, after all blobs.
+    pub(super) async fn finish(self, name: &str) -> Result<(), JobError> {
         let Self { path, state } = self;
-        let (file, name) = (backup_file(&path, name), name.to_owned());
-        let finish = move || {
-            publish(&path, state, &file).map_err(failed(&path))?;
-            Ok::<_, JobError>(
-                delete_expired(&path, &name, keep as usize).err().map(|error| error.to_string()),
-            )
-        };
+        let file = backup_file(&path, name);
+        let finish = move || publish(&path, state, &file).map_err(failed(&path));
         spawn_blocking(finish).await.map_err(|_| RegistryError::Unexpected)?
     }
 }
 
-fn backup_file(dir: &Path, name: &str) -> PathBuf {
+pub(super) fn backup_file(dir: &Path, name: &str) -> PathBuf {
     dir.join(format!("{name}.backup"))
 }
 
@@ -131,6 +126,6 @@ fn publish(dir: &Path, state: TempPath, file: &Path) -> io::Result<()> {
     dir.sync_all()
 }
 
-fn failed(path: &Path) -> impl Fn(io::Error) -> JobError {
+pub(super) fn failed(path: &Path) -> impl Fn(io::Error) -> JobError {
     move |source| JobError::BackupFile { path: path.to_owned(), source }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use proto::admin::backup::{BackupSchedule, BackupTarget};
 
 use super::bucket;
-use super::retention::is_scheduled_name;
+use super::names::is_scheduled_name;
+use super::retention::backup_names;
 use crate::Control;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,10 +37,8 @@ async fn count_backups(control: &Control, target: &BackupTarget, schedule: &Back
     let mut names = Vec::new();
     match target {
         BackupTarget::Directory(path) => {
-            let mut entries = tokio::fs::read_dir(path).await.ok()?;
-            while let Some(entry) = entries.next_entry().await.ok()? {
-                names.extend(entry.file_name().to_string_lossy().strip_suffix(".backup").map(str::to_owned));
-            }
+            let path = path.clone();
+            names = tokio::task::spawn_blocking(move || backup_names(&path)).await.ok()?.ok()?;
         }
         BackupTarget::Bucket(_) => {
             let opened = bucket::open(&control.store, &schedule.bucket()).await.ok()?;

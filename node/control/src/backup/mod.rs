@@ -1,14 +1,17 @@
 //! Scheduled backups. A run saves the metadata as of one moment, copies the blobs that the target lacks, and only then
 //! gives the backup its name. The result is stored with the schedule, from which the leader knows when the next run
-//! starts.
+//! starts. Backups beyond the limit also go before anything is written, because the target may be full.
 
+pub(crate) mod ancestry;
 pub mod bucket;
 mod directory;
 pub mod download;
 mod expiry;
+pub(crate) mod names;
+pub(crate) mod place;
 mod remote;
 pub mod resume;
-pub(crate) mod retention;
+mod retention;
 mod schedule;
 pub mod schedule_changes;
 mod state_export;
@@ -26,6 +29,7 @@ use copies::service::CopyError;
 use futures::StreamExt as _;
 use peer::exchange::FetchError;
 use proto::admin::backup::{BackupSchedule, LastBackup, StoredBackupSchedule};
+use proto::backup::Ancestry;
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
@@ -34,9 +38,10 @@ use store::{RegistryError, Store};
 use crate::job_run::error::JobError;
 pub(crate) use crate::job_run::error::RESTORED_SCHEDULE;
 use crate::job_run::progress::{JobProgress, JobResult};
+use names::backup_name;
 pub use schedule::{CurrentSchedule, assignee, due_request};
 pub use state_export::StateExport;
-use target::Target;
+use target::{Target, Unfinished};
 
 /// Blobs that are copied at the same time.
 const MAX_CONCURRENT_BLOBS: usize = 8;
@@ -96,28 +101,84 @@ async fn attempt(
     if !current.is_own {
         return Err(JobError::RestoredSchedule);
     }
-    let run_number = state::job::job(&reader, &Job::Backup)?.and_then(|job| job.run).map(|run| run.number);
-    let begin = move || {
-        let blobs = state::blob::select(&reader, |digest, record| Some(record.to_copy(digest)))?;
-        StateExport::new(reader).map(|(header, export)| (blobs, header, export))
-    };
-    let (blobs, header, export) =
-        tokio::task::spawn_blocking(begin).await.map_err(|_| RegistryError::Unexpected)??;
+    let job = state::job::job(&reader, &Job::Backup)?.unwrap_or_default();
+    let (schedule, now_ms) = (&current.stored.schedule, state::log_time(&reader)?);
+    drop(reader);
+    let (target, name) =
+        (Target::open(store, &current, job.run.map(|run| run.number)).await?, backup_name(now_ms));
+    let (mut ancestry, mut expired_before, mut expired_after) = Default::default();
+    if let Some(place) = target.place() {
+        let listing = place.list().await?;
+        let followed = listing.follow(&current.stored.ancestry, &current.stored.cluster_id, now_ms).await?;
+        ancestry = ancestry::begin(followed, &listing.names(), &name);
+        change_schedule(store, schedule, |stored| stored.ancestry.clone_from(&ancestry)).await?;
+        let names = ancestry::may_expire(&ancestry, &listing.names(), now_ms);
+        let expired = |keep| retention::expired(names.iter().copied(), &name, keep);
+        expired_before =
+            listing.spare_last_good(&ancestry, &names, expired(schedule.keep as usize + 1)).await?;
+        expired_after = expired(schedule.keep as usize).into_iter().map(str::to_owned).collect::<Vec<_>>();
+    }
+    let (blobs, time_ms, export) = read_state(store, ancestry).await?;
+    // A run that has failed may have left blobs that the cluster has deleted since.
+    if (!expired_before.is_empty() || job.failures > 0)
+        && let Err(error) = target.prune(store, &expired_before, ("", &blobs), None).await
+    {
+        tracing::warn!(place = schedule.target, reason = %error_chain(&error), "cannot make room for a backup");
+    }
     progress.done.store(0, Relaxed);
     progress.total.store(blobs.len() as u64, Relaxed);
     let mut last = LastBackup {
-        name: retention::backup_name(header.time_ms),
-        time_ms: header.time_ms,
+        name,
+        time_ms,
         blobs: blobs.len() as u64,
         blob_bytes: blobs.iter().map(|copy| copy.size).sum(),
         copied_bytes: 0,
         missing_blobs: 0,
         prune_failure: None,
     };
-    let target = Target::start(store, &current, run_number, &last.name, export).await?;
+    let backup = target.start(store, &last.name, export).await?;
+    let Some(saved) = copy_blobs(store, &backup, &blobs, (progress, copied_bytes), on_deletion).await? else {
+        return Ok(None);
+    };
+    (last.copied_bytes, last.missing_blobs) = (*copied_bytes, (blobs.len() - saved.len()) as u64);
+    let stored = backup.finish(store, &last.name, &saved).await?;
+    let pruned = target.prune(store, &expired_after, (&last.name, &blobs), stored).await;
+    last.prune_failure = pruned.err().map(|error| error_chain(&error)).or(target.abort_failure());
+    if let Some(reason) = &last.prune_failure {
+        tracing::warn!(
+            place = schedule.target,
+            reason,
+            "cannot delete old backups: the next backup tries again"
+        );
+    }
+    change_schedule(store, schedule, |stored| stored.last = Some(last.clone())).await?;
+    Ok(Some(JobResult::complete(last.describe())))
+}
+
+/// Returns the blobs of the present state, its time, and its backup file.
+async fn read_state(
+    store: &Store,
+    ancestry: Ancestry,
+) -> Result<(Vec<BlobCopy>, u64, StateExport), JobError> {
+    let reader = store.metadata().read().await?;
+    let begin = move || {
+        let blobs = state::blob::select(&reader, |digest, record| Some(record.to_copy(digest)))?;
+        StateExport::in_line(reader, ancestry, false).map(|(header, export)| (blobs, header.time_ms, export))
+    };
+    Ok(tokio::task::spawn_blocking(begin).await.map_err(|_| RegistryError::Unexpected)??)
+}
+
+/// Returns the blobs that the target has now. `None`: the backup has to begin again.
+async fn copy_blobs(
+    store: &Store,
+    target: &Unfinished<'_>,
+    blobs: &[BlobCopy],
+    (progress, copied_bytes): (&JobProgress, &mut u64),
+    on_deletion: OnDeletion,
+) -> Result<Option<Vec<SizedDigest>>, JobError> {
     let mut saved = Vec::with_capacity(blobs.len());
     for page in blobs.chunks(PAGE_SIZE) {
-        let copies: Vec<_> = page.iter().map(|copy| copy_blob(store, &target, *copy)).collect();
+        let copies: Vec<_> = page.iter().map(|copy| copy_blob(store, target, *copy)).collect();
         let mut copies = futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_BLOBS);
         while let Some(copied) = copies.next().await {
             let (BlobCopy { digest, size, .. }, result) = copied?;
@@ -126,32 +187,17 @@ async fn attempt(
                 BlobResult::Kept => {}
                 BlobResult::Copied => *copied_bytes += size,
                 BlobResult::Deleted if on_deletion == OnDeletion::Restart => return Ok(None),
-                BlobResult::Deleted | BlobResult::Missing => {
-                    last.missing_blobs += 1;
-                    continue;
-                }
+                BlobResult::Deleted | BlobResult::Missing => continue,
             }
             saved.push(SizedDigest { digest, size });
         }
     }
-    last.copied_bytes = *copied_bytes;
-    let schedule = &current.stored.schedule;
-    last.prune_failure = target.finish(store, &last.name, schedule.keep, &blobs, &saved).await?;
-    if let Some(reason) = &last.prune_failure {
-        tracing::warn!(
-            place = schedule.target,
-            reason,
-            "cannot delete old backups: the next backup tries again"
-        );
-    }
-    let summary = last.describe();
-    store_result(store, schedule, last).await?;
-    Ok(Some(JobResult::complete(summary)))
+    Ok(Some(saved))
 }
 
 async fn copy_blob(
     store: &Store,
-    target: &Target,
+    target: &Unfinished<'_>,
     copy: BlobCopy,
 ) -> Result<(BlobCopy, BlobResult), JobError> {
     if target.has_blob(&copy).await? {
@@ -187,8 +233,12 @@ async fn open_blob(store: &Store, copy: &BlobCopy) -> Result<Option<Reader>, Job
     Ok(None)
 }
 
-/// Stores the result with the schedule, unless the schedule has another target now.
-async fn store_result(store: &Store, schedule: &BackupSchedule, last: LastBackup) -> Result<(), JobError> {
+/// Stores a result with the schedule, unless the schedule has another target now.
+async fn change_schedule(
+    store: &Store,
+    schedule: &BackupSchedule,
+    change: impl Fn(&mut StoredBackupSchedule),
+) -> Result<(), JobError> {
     for _ in 0..MAX_ATTEMPTS {
         let reader = store.metadata().read().await?;
         let current = CurrentSchedule::read(&reader)?;
@@ -197,7 +247,8 @@ async fn store_result(store: &Store, schedule: &BackupSchedule, last: LastBackup
         else {
             return Ok(());
         };
-        let stored = StoredBackupSchedule { last: Some(last.clone()), ..current.stored };
+        let mut stored = current.stored;
+        change(&mut stored);
         let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
             registry: current.registry,
             kind: RegistryDocument::Backup,

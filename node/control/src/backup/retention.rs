@@ -7,33 +7,20 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use proto::backup::Frame;
 use proto::backup_file::BackupReader;
 use proto::digest::Digest;
 
-/// Form of the names of scheduled backups, with `0` for each digit. All names have the same length, so that their
-/// order is that of their times.
-const NAME_FORM: &str = "0000-00-00T00-00-00Z";
+use super::names::is_scheduled_name;
+
 /// First bytes of backup files of every version.
 const MAGIC: &[u8] = b"shoal-backup ";
 /// First characters of the names of files that are still being written. A node that crashes leaves them behind.
 pub(super) const UNFINISHED_PREFIX: &str = ".unfinished-";
 /// Younger files stay, because another command may be writing a backup that needs them.
 const MIN_AGE: Duration = Duration::from_secs(24 * 3600);
-
-/// Returns the name of a backup that was made at this time.
-pub(crate) fn backup_name(time_ms: u64) -> String {
-    let time = SystemTime::UNIX_EPOCH + Duration::from_millis(time_ms);
-    // Colons are not allowed in tags.
-    humantime::format_rfc3339_seconds(time).to_string().replace(':', "-")
-}
-
-/// Returns whether a name has the form of [`backup_name`]. Backups with other names never expire.
-pub(crate) fn is_scheduled_name(name: &str) -> bool {
-    name.replace(|character: char| character.is_ascii_digit(), "0") == NAME_FORM
-}
 
 /// Returns the scheduled backups that are not among the newest `keep`, the oldest first. `new` was just made and always
 /// stays. Backups with later names got them from a wrong time, and count as the oldest.
@@ -44,15 +31,24 @@ pub(super) fn expired<'a>(names: impl Iterator<Item = &'a str>, new: &str, keep:
     names
 }
 
-/// Deletes the backups that have [`expired`], and the blobs that no other backup needs. Blocks.
-pub(super) fn delete_expired(dir: &Path, new: &str, keep: usize) -> io::Result<()> {
-    let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let names: Vec<String> = names.collect::<io::Result<_>>()?;
-    let expired = expired(names.iter().filter_map(|name| name.strip_suffix(".backup")), new, keep);
+/// Returns the names of the files that end as scheduled backups do. Blocks.
+pub(super) fn backup_names(dir: &Path) -> io::Result<Vec<String>> {
+    let name = |file: &PathBuf| Some(file.file_name()?.to_str()?.strip_suffix(".backup")?.to_owned());
+    Ok(files(dir, 1)?.iter().filter_map(name).collect())
+}
+
+/// Deletes these backups, and the blobs that no other backup needs. Blocks.
+pub(super) fn delete_expired(dir: &Path, expired: &[String]) -> io::Result<()> {
     if expired.is_empty() {
         return Ok(());
     }
-    expired.iter().try_for_each(|name| fs::remove_file(dir.join(format!("{name}.backup"))))?;
+    for name in expired {
+        match fs::remove_file(dir.join(format!("{name}.backup"))) {
+            // It has made room for the new backup.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            removed => removed?,
+        }
+    }
     let needed = needed_blobs(dir)?;
     for file in [files(&dir.join("blobs"), 3)?, files(dir, 1)?].concat() {
         let is_unneeded = digest_of(&file).is_some_and(|digest| !needed.contains(&digest));
@@ -120,6 +116,9 @@ fn digest_of(file: &Path) -> Option<Digest> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
+    use super::super::names::backup_name;
     use super::*;
     use proto::backup::{BackupHeader, Encoder, ReferencedBlob, blob_path};
     use proto::digest::Algorithm;
@@ -136,6 +135,7 @@ mod tests {
             time_ms: 1,
             release: "1".into(),
             is_in_home_bucket: false,
+            ancestry: Default::default(),
         };
         let mut encoder = Encoder::new(&header);
         for blob in blobs {
@@ -182,7 +182,7 @@ mod tests {
         write_backup(&path("2026-01-02T00-00-00Z.backup"), &["new"]);
         write_backup(&path("mine"), &["mine"]);
         fs::write(path("notes.txt"), "no backup").expect("written");
-        delete_expired(dir.path(), "2026-01-02T00-00-00Z", 1).expect("deleted");
+        delete_expired(dir.path(), &["2026-01-01T00-00-00Z".to_owned()]).expect("deleted");
         let is_left = ["old", "mine", "new", "recent"].map(|name| blob(name).exists());
         assert_eq!(is_left, [false, true, true, true]);
         assert!(!left_behind.exists());
@@ -190,7 +190,7 @@ mod tests {
         // A damaged backup may need any blob.
         fs::write(path("mine"), b"shoal-backup 1\n").expect("written");
         write_backup(&path("2026-01-03T00-00-00Z.backup"), &[]);
-        delete_expired(dir.path(), "2026-01-03T00-00-00Z", 1).expect_err("a damaged backup");
+        delete_expired(dir.path(), &["2026-01-02T00-00-00Z".to_owned()]).expect_err("a damaged backup");
         assert!(blob("new").exists());
     }
 }

@@ -130,6 +130,8 @@ async fn store(
                 replaces_key: false,
             };
             bucket = Some(setup::prepare(control, &setup).await?);
+        } else if let Some(key) = &request.recovery_key {
+            setup::accept_key(control, &request.schedule.bucket(), key).await?;
         }
     }
     let schedule = request.schedule;
@@ -141,6 +143,7 @@ async fn store(
         cluster_id,
         schedule: schedule.clone(),
         encrypted_recovery_key: bucket.as_ref().map(|bucket| bucket.encrypted_key.clone()),
+        ancestry: same.map(|same| same.ancestry.clone()).unwrap_or_default(),
     };
     let mut difference = edit.store(stored).await?.difference;
     difference.needs_confirmation |= deletion.is_some();
@@ -156,7 +159,7 @@ async fn store(
         // The key is stored, and no other response has it.
         Err(error) if new_key.is_some() => {
             let failure = Some(error.to_string());
-            BackupStatus { schedule: Some(schedule), last: None, is_running: false, next_ms: None, failure }
+            BackupStatus { schedule: Some(schedule), failure, ..BackupStatus::default() }
         }
         Err(error) => return Err(error),
     };
@@ -273,8 +276,7 @@ fn obstacle(
 
 async fn status(control: &Control) -> Result<BackupStatus> {
     let reader = control.metadata.read().await?;
-    let mut status =
-        BackupStatus { schedule: None, last: None, is_running: false, next_ms: None, failure: None };
+    let mut status = BackupStatus::default();
     let Some(current) = CurrentSchedule::read(&reader)? else {
         return Ok(status);
     };
@@ -288,6 +290,7 @@ async fn status(control: &Control) -> Result<BackupStatus> {
         let failed = job.ended.last().filter(|_| job.failures > 0);
         status.failure = failed.map(|ended| ended.summary.clone());
     }
+    status.abandoned = current.stored.ancestry.kept(state::log_time(&reader)?);
     (status.schedule, status.last) = (Some(current.stored.schedule), current.stored.last);
     Ok(status)
 }

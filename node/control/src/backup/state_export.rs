@@ -4,7 +4,7 @@ use cluster::{StateReader, StorageError};
 use cluster_core::record::{BlobRecord, format_cluster_id};
 use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{key_after, read_chunk};
-use proto::backup::{BackupHeader, Encoder, ReferencedBlob};
+use proto::backup::{Ancestry, BackupHeader, Encoder, ReferencedBlob};
 use proto::digest::Digest;
 use store::RegistryError;
 
@@ -38,18 +38,13 @@ enum Step {
 impl StateExport {
     /// Starts a backup of the state in `reader`. Also returns the header of the backup.
     pub fn new(reader: StateReader) -> Result<(BackupHeader, Self), StateError<StorageError>> {
-        Self::begin(reader, false)
+        Self::in_line(reader, Ancestry::default(), false)
     }
 
-    /// Like [`Self::new`], for the bucket that is the home of blobs.
-    pub(crate) fn for_home_bucket(
+    /// Like [`Self::new`], for a place in which the cluster keeps its line of backups.
+    pub(crate) fn in_line(
         reader: StateReader,
-    ) -> Result<(BackupHeader, Self), StateError<StorageError>> {
-        Self::begin(reader, true)
-    }
-
-    fn begin(
-        reader: StateReader,
+        ancestry: Ancestry,
         is_in_home_bucket: bool,
     ) -> Result<(BackupHeader, Self), StateError<StorageError>> {
         let position = cluster::position(&reader).map_err(StateError::View)?;
@@ -61,6 +56,7 @@ impl StateExport {
             time_ms: state::log_time(&reader)?,
             release: env!("CARGO_PKG_VERSION").to_owned(),
             is_in_home_bucket,
+            ancestry,
         };
         let encoder = Encoder::new(&header);
         Ok((header, Self { reader, encoder, step: Step::Blobs(None) }))

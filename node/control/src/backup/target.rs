@@ -1,56 +1,122 @@
-//! Place of a scheduled backup: a directory, a bucket, or a repository in another registry.
+//! Target of a scheduled backup: a directory, a bucket, or a repository in another registry.
+
+use std::path::PathBuf;
 
 use blobs::{BlobCopy, Reader};
+use outgoing::RegistryClient;
 use proto::admin::backup::BackupTarget;
 use proto::bundle::SizedDigest;
+use proto::name::RepositoryName;
 use proto::settings::DocumentId;
 use store::Store;
 use store::outbound::OutboundError;
 
+use super::bucket::StoredBlobs;
+use super::bucket::prune::OwnBucket;
 use super::bucket::unfinished::BucketBackup;
-use super::directory::BackupDirectory;
+use super::directory::{BackupDirectory, check_mounted, failed};
+use super::place::Place;
 use super::remote::BackupRepository;
+use super::retention::delete_expired;
 use super::schedule::CurrentSchedule;
 use super::state_export::StateExport;
 use crate::job_run::error::JobError;
 
-/// Backup that has its metadata, but no name yet.
 pub(super) enum Target {
+    Directory(PathBuf),
+    Registry(Box<RegistryClient>, RepositoryName),
+    Bucket(Box<OwnBucket>),
+}
+
+/// Backup that has its metadata, but no name yet.
+pub(super) enum Unfinished<'a> {
     Directory(BackupDirectory),
     Registry(Box<BackupRepository>),
-    Bucket(Box<BucketBackup>),
+    Bucket(Box<BucketBackup<'a>>),
 }
 
 impl Target {
-    /// Saves the metadata at the place that the schedule names. `run_number` is that of the job at the time of `export`.
-    pub(super) async fn start(
+    /// Opens the target that the schedule names, for the run `run_number` of the job.
+    pub(super) async fn open(
         store: &Store,
         current: &CurrentSchedule,
         run_number: Option<u64>,
-        name: &str,
-        export: StateExport,
     ) -> Result<Self, JobError> {
         let schedule = &current.stored.schedule;
-        let target: BackupTarget = schedule.target.parse().map_err(|_| OutboundError::Settings)?;
-        match target {
+        match schedule.target.parse().map_err(|_| OutboundError::Settings)? {
             BackupTarget::Directory(path) => {
-                let last = current.stored.last.as_ref();
-                Ok(Self::Directory(BackupDirectory::start(path, last, export).await?))
+                check_mounted(&path, current.stored.last.as_ref()).await?;
+                Ok(Self::Directory(path))
             }
             BackupTarget::Registry { url, repository } => {
                 let credential = schedule.credential.as_deref().map(str::parse::<DocumentId>).transpose();
                 let credential = credential.map_err(|_| OutboundError::Settings)?;
                 let remote = store.outbound().remote(store, &current.registry, &url, credential.as_ref());
-                let client = remote.await?;
-                Ok(Self::Registry(Box::new(BackupRepository::start(client, repository, export).await?)))
+                Ok(Self::Registry(Box::new(remote.await?), repository))
             }
             BackupTarget::Bucket(_) => {
-                let backup = BucketBackup::start(store, current, run_number, name, export).await?;
-                Ok(Self::Bucket(Box::new(backup)))
+                Ok(Self::Bucket(Box::new(OwnBucket::open(store, current, run_number).await?)))
             }
         }
     }
 
+    /// `None`: another registry decides how long backups stay.
+    pub(super) fn place(&self) -> Option<Place<'_>> {
+        match self {
+            Self::Directory(path) => Some(Place::Directory(path)),
+            Self::Registry(..) => None,
+            Self::Bucket(own) => Some(Place::Bucket(&own.bucket, &own.key)),
+        }
+    }
+
+    /// Saves the metadata.
+    pub(super) async fn start(
+        &self,
+        store: &Store,
+        name: &str,
+        export: StateExport,
+    ) -> Result<Unfinished<'_>, JobError> {
+        Ok(match self {
+            Self::Directory(path) => {
+                Unfinished::Directory(BackupDirectory::start(path.clone(), export).await?)
+            }
+            Self::Registry(client, repository) => {
+                let backup = BackupRepository::start((**client).clone(), repository.clone(), export).await?;
+                Unfinished::Registry(Box::new(backup))
+            }
+            Self::Bucket(own) => {
+                Unfinished::Bucket(Box::new(BucketBackup::start(store, own, name, export).await?))
+            }
+        })
+    }
+
+    /// See [`OwnBucket::prune`]. Without `stored`, the blobs are listed now.
+    pub(super) async fn prune(
+        &self,
+        store: &Store,
+        expired: &[String],
+        new: (&str, &[BlobCopy]),
+        stored: Option<StoredBlobs>,
+    ) -> Result<(), JobError> {
+        match (self, stored) {
+            (Self::Directory(path), _) => {
+                tokio::task::block_in_place(|| delete_expired(path, expired)).map_err(failed(path))
+            }
+            (Self::Registry(..), _) => Ok(()),
+            (Self::Bucket(own), Some(stored)) => own.prune(store, expired, new, stored).await,
+            (Self::Bucket(own), None) => {
+                own.prune(store, expired, new, StoredBlobs::list(&own.bucket).await?).await
+            }
+        }
+    }
+
+    /// Returns why the uploads of earlier runs were not aborted.
+    pub(super) fn abort_failure(&self) -> Option<String> {
+        if let Self::Bucket(own) = self { own.abort_failure.clone() } else { None }
+    }
+}
+
+impl Unfinished<'_> {
     pub(super) async fn has_blob(&self, copy: &BlobCopy) -> Result<bool, JobError> {
         match self {
             Self::Directory(directory) => Ok(directory.has_blob(copy).await),
@@ -67,20 +133,18 @@ impl Target {
         }
     }
 
-    /// Makes the backup appear under its name, and deletes old ones. Returns the reason if only the deletion fails.
-    /// `needed` are the blobs that the backup lists, `saved` those of them that the target has.
+    /// Makes the backup appear under its name. `saved` are the blobs of it that the target has. Returns the blobs that a
+    /// bucket had at the start.
     pub(super) async fn finish(
         self,
         store: &Store,
         name: &str,
-        keep: u32,
-        needed: &[BlobCopy],
         saved: &[SizedDigest],
-    ) -> Result<Option<String>, JobError> {
+    ) -> Result<Option<StoredBlobs>, JobError> {
         match self {
-            Self::Directory(directory) => directory.finish(name, keep).await,
+            Self::Directory(directory) => directory.finish(name).await.map(|()| None),
             Self::Registry(repository) => repository.finish(name, saved).await.map(|()| None),
-            Self::Bucket(bucket) => bucket.finish(store, name, keep, needed).await,
+            Self::Bucket(bucket) => bucket.finish(store, name).await.map(Some),
         }
     }
 }

@@ -9,13 +9,15 @@ use cluster_core::plan::bucket::expired_backups;
 use cluster_core::state;
 use cluster_core::state::bucket::MAX_WRITE_MS;
 use proto::admin::bucket::BucketBackup;
+use proto::backup::Ancestry;
 use proto::bucket::layout::backup_object;
 use store::{RegistryError, Store};
 
+use super::expiry;
 use super::job::{BucketJob, NOT_ACTIVE};
-use crate::backup::StateExport;
-use crate::backup::bucket::{list_backups, metadata};
-use crate::backup::retention::{backup_name, is_scheduled_name};
+use crate::backup::bucket::metadata;
+use crate::backup::names::backup_name;
+use crate::backup::{StateExport, ancestry};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 
@@ -31,35 +33,31 @@ pub(crate) async fn run(
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
     let Some(job) = BucketJob::start(store).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
-    let (client, began) = (&job.bucket.client, Instant::now());
-    let (backups, reader) = (list_backups(client).await?, store.metadata().read().await?);
+    let ((listing, ancestry), client) = (expiry::run(&job).await?, &job.bucket.client);
+    let (names, reader, began) = (listing.names(), store.metadata().read().await?, Instant::now());
     let time_ms = state::log_time(&reader)?;
+    // A restore takes the newest backup, so that must not be an abandoned one.
+    let is_newest = |name: &str| ancestry.kept(time_ms).iter().all(|abandoned| *abandoned.name < *name);
     let last = job.bucket.current.stored.backup.as_ref().filter(|last| {
         !is_requested
             && time_ms.abs_diff(last.time_ms) < MAX_AGE_MS
-            && backups.iter().any(|backup| backup.name == last.name)
+            && names.contains(&last.name.as_str())
+            && is_newest(&last.name)
     });
     if last.is_some_and(|last| time_ms.abs_diff(last.time_ms) < last.duration_ms * IDLE_FACTOR) {
         return Ok(JobResult::complete("the last backup took long, so the next one is not due yet"));
     }
-    let read = move || {
-        let waiting = state::blob::select(&reader, |digest, record| {
-            (!record.copies.is_in_bucket() && !record.copies.are_all_lost()).then(|| record.to_copy(digest))
-        })?;
-        Ok::<_, JobError>((
-            waiting,
-            state::bucket::fingerprint(&reader)?.hex().to_owned(),
-            StateExport::for_home_bucket(reader)?.1,
-        ))
-    };
-    let (waiting, fingerprint, export) =
-        tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)??;
+    let fingerprint = tokio::task::spawn_blocking(move || state::bucket::fingerprint(&reader));
+    let fingerprint = fingerprint.await.map_err(|_| RegistryError::Unexpected)??.hex();
     if let Some(last) = last.filter(|last| last.fingerprint == fingerprint) {
         job.store(|stored| stored.backup = Some(BucketBackup { current_ms: time_ms, ..last.clone() }))
             .await?;
         return Ok(JobResult::complete(format!("nothing has changed since {}", last.name)));
     }
     let name = backup_name(time_ms);
+    let ancestry = ancestry::begin(ancestry, &names, &name);
+    job.store(|stored| stored.ancestry.clone_from(&ancestry)).await?;
+    let (waiting, export) = read_state(store, ancestry.clone()).await?;
     let object = metadata::send(store, client, &job.key, &name, export).await?;
     let sending = began.elapsed();
     if let Some(reason) = wait_for_blobs(&job, waiting, time_ms, progress).await? {
@@ -70,14 +68,28 @@ pub(crate) async fn run(
     }
     job.bucket.check_owner().await?;
     let began = Instant::now();
-    let backups = metadata::publish(client, &job.key, &name, object).await?;
+    metadata::publish(client, &job.key, &name, object).await?;
     let duration_ms = (sending + began.elapsed()).as_millis() as u64;
     let new = BucketBackup { name: name.clone(), time_ms, current_ms: time_ms, duration_ms, fingerprint };
     job.store(|stored| stored.backup = Some(new.clone())).await?;
-    let names = backups.iter().map(|backup| &*backup.name).filter(|name| is_scheduled_name(name)).collect();
+    let mut names = ancestry::may_expire(&ancestry, &names, time_ms);
+    names.retain(|other| *other != name);
+    names.push(&name);
     let expired: Vec<String> = expired_backups(names, &name).into_iter().map(backup_object).collect();
     job.delete(&expired).await?;
     Ok(JobResult::complete(format!("saved {name}")))
+}
+
+/// Returns the blobs that the bucket lacks, and the backup file of the present state.
+async fn read_state(store: &Store, ancestry: Ancestry) -> Result<(Vec<BlobCopy>, StateExport), JobError> {
+    let reader = store.metadata().read().await?;
+    let read = move || {
+        let waiting = state::blob::select(&reader, |digest, record| {
+            (!record.copies.is_in_bucket() && !record.copies.are_all_lost()).then(|| record.to_copy(digest))
+        })?;
+        Ok::<_, JobError>((waiting, StateExport::in_line(reader, ancestry, true)?.1))
+    };
+    tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)?
 }
 
 /// Waits until the bucket has these blobs, or no disk has. Returns a reason if the backup of `time_ms` must not appear.

@@ -108,7 +108,9 @@ async fn change(
         let mut stored =
             StoredBucket { settings: request.settings, ..edit.present.clone().unwrap_or_default() };
         if let Some(prepared) = &prepared {
-            stored.cluster_id = format_cluster_id(control.node.cluster_id);
+            let cluster_id = format_cluster_id(control.node.cluster_id);
+            stored.unused_objects.retain(|_, _| stored.cluster_id == cluster_id);
+            stored.cluster_id = cluster_id;
             (stored.encrypted_recovery_key, stored.checks_uploads) =
                 (prepared.encrypted_key.clone(), prepared.checks_uploads);
         }

@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub mod changes;
 pub mod check;
+mod expiry;
 mod guards;
 mod job;
 pub mod sample;

@@ -26,7 +26,7 @@ pub fn summary(metadata: &Metadata) -> RegistryResult<Option<(BucketSummary, u64
     let reader = metadata.read_local()?;
     let Some(current) = CurrentBucket::read(&reader)? else { return Ok(None) };
     let (mode, totals) = (current.mode(), metadata.totals()?);
-    let StoredBucket { settings, backup, sweep, .. } = current.stored;
+    let StoredBucket { settings, backup, sweep, ancestry, .. } = current.stored;
     let summary = BucketSummary {
         url: settings.location.url,
         mode,
@@ -36,6 +36,7 @@ pub fn summary(metadata: &Metadata) -> RegistryResult<Option<(BucketSummary, u64
         is_counting: state::copies::is_recounting(&reader)?,
         backup,
         sweep,
+        abandoned: ancestry.kept(state::log_time(&reader)?),
     };
     Ok(Some((summary, current.created_ms)))
 }

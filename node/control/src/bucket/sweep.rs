@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use store::{RegistryError, Store};
 
 use super::check::{Reading, find_faults};
+use super::expiry;
 use super::job::{BucketJob, NOT_ACTIVE};
 use crate::backup::bucket::{BucketBackupError, list_backups};
 use crate::job_run::error::JobError;
@@ -29,6 +30,8 @@ use crate::job_run::progress::{JobProgress, JobResult};
 /// Blobs in the daily sample, and the leaves that are read of each: together at most 1 GiB.
 const SAMPLE_BLOBS: usize = 256;
 const SAMPLE_LEAVES: u64 = 16;
+/// Unused objects that the bucket's document remembers in place of `SWEEP`. Their names take up to 50 KiB.
+const MAX_IN_DOCUMENT: usize = 256;
 
 /// Content of the object `SWEEP`. If it is lost, deletions only come a day later.
 #[derive(Default, Serialize, Deserialize)]
@@ -46,6 +49,7 @@ struct Listed {
 
 pub(crate) async fn run(store: &Store, progress: &JobProgress) -> Result<JobResult, JobError> {
     let Some(job) = BucketJob::start(store).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
+    expiry::run(&job).await?;
     let mut objects = list_blobs(&job).await?;
     let reader = store.metadata().read().await?;
     let mut result = BucketSweep { time_ms: state::log_time(&reader)?, ..BucketSweep::default() };
@@ -82,9 +86,9 @@ pub(crate) async fn run(store: &Store, progress: &JobProgress) -> Result<JobResu
             read => read?,
         }
     }
-    delete_unused(&job, objects, &mut result).await?;
+    let unwritten = delete_unused(&job, objects, &mut result).await?;
     progress.done.store(result.deleted.blobs, Relaxed);
-    job.store(|stored| stored.sweep = Some(result)).await?;
+    job.store(|stored| (stored.sweep, stored.unused_objects) = (Some(result), unwritten.clone())).await?;
     Ok(JobResult::complete(format!(
         "deleted: {}; to be deleted later: {}; missing, damaged or archived: {faults}",
         result.deleted, result.unused
@@ -119,16 +123,19 @@ fn sample(reader: &cluster::StateReader, time_ms: u64) -> Result<Vec<Reading>, J
     Ok(marked.map(|(digest, record)| reading(record.to_copy(digest))).collect())
 }
 
-/// Deletes those of `unused` that have been so for long enough, and aborts uploads that are as old.
+/// Deletes those of `unused` that have been so for long enough, and aborts uploads that are as old. Returns the largest of the
+/// others if the bucket has no room for their list.
 async fn delete_unused(
     job: &BucketJob<'_>,
     mut unused: HashMap<BlobKey, Listed>,
     result: &mut BucketSweep,
-) -> Result<(), JobError> {
+) -> Result<UnusedSince, JobError> {
     let (client, cluster_id) = (&job.bucket.client, job.bucket.current.stored.cluster_id.clone());
     let earlier =
         client.get_listed(SWEEP).await?.and_then(|json| serde_json::from_slice::<Memory>(&json).ok());
-    let earlier = earlier.filter(|memory| memory.cluster_id == cluster_id).unwrap_or_default().unused;
+    let written = earlier.filter(|memory| memory.cluster_id == cluster_id).unwrap_or_default().unused;
+    let mut earlier = job.bucket.current.stored.unused_objects.clone();
+    earlier.extend(written.clone());
     let uploads = client.unfinished_uploads().await?;
     let plan = plan_sweep(unused.keys().map(blob_object).chain(uploads), &earlier, result.time_ms);
     let mut objects = Vec::new();
@@ -144,11 +151,21 @@ async fn delete_unused(
     }
     unused.values().for_each(|listed| result.unused.add_blob(listed.size.unwrap_or(0)));
     job.delete(&objects).await?;
-    if plan.remember != earlier {
-        job.bucket.check_owner().await?;
-        let memory = serde_json::to_vec(&Memory { cluster_id, unused: plan.remember })
-            .map_err(|_| RegistryError::Unexpected)?;
-        client.put(SWEEP, memory.into()).await?;
+    if plan.remember == written {
+        return Ok(UnusedSince::new());
     }
-    Ok(())
+    job.bucket.check_owner().await?;
+    let memory = Memory { cluster_id, unused: plan.remember };
+    match client.put(SWEEP, serde_json::to_vec(&memory).map_err(|_| RegistryError::Unexpected)?.into()).await
+    {
+        Err(BucketError::Full(_)) => {
+            // Unfinished uploads count as large, since their size is not known.
+            let size =
+                |name: &str| parse_blob_object(name).map_or(Some(u64::MAX), |blob| unused.get(&blob)?.size);
+            let mut largest = Vec::from_iter(memory.unused);
+            largest.sort_by_cached_key(|(name, _)| std::cmp::Reverse(size(name)));
+            Ok(largest.into_iter().take(MAX_IN_DOCUMENT).collect())
+        }
+        stored => Ok(stored.map(|()| UnusedSince::new())?),
+    }
 }

@@ -37,7 +37,7 @@ impl Upload {
         let _hold = home.uses.hold(digest);
         let error = match self.store_and_confirm(is_here).await {
             Ok(is_confirmed) => {
-                home.record_upload(None);
+                home.record_upload(self.copy.size, None);
                 tracing::debug!(%digest, size_bytes = self.copy.size, is_confirmed, "the bucket has a blob");
                 return is_confirmed;
             }
@@ -48,7 +48,7 @@ impl Upload {
             tracing::warn!(%digest, reason = %error_chain(&error), "cannot upload a blob to the bucket: it stays on the disks");
         }
         if matches!(error, JobError::Bucket(_) | JobError::Object(_)) {
-            home.record_upload(Some(ObjectError::unavailable(error)));
+            home.record_upload(self.copy.size, Some(ObjectError::unavailable(error)));
         }
         false
     }

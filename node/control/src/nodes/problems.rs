@@ -3,11 +3,11 @@
 //!
 //! Every full node checks regularly, but only the leader writes log lines about problems.
 
-use auth::authorizer::Authorizer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use auth::authorizer::Authorizer;
 use cluster::{PeerStatus, Role, StateReader};
 use cluster_core::plan::bucket::Hindrance;
 use cluster_core::plan::jobs::Availability;
@@ -193,6 +193,9 @@ impl ProblemMonitor {
             expiring_robots: counts.expiring_robots.clone(),
             scanning: scanning_facts(&self.gates, &reader)?,
             backups: scheduled_backups(&reader)?,
+            abandoned_backups: CurrentSchedule::read(&reader)?
+                .map(|current| current.stored.ancestry.kept(now_ms))
+                .unwrap_or_default(),
             bucket: counts.bucket.clone().filter(|_| self.gates.store().edge().is_none()),
         })
     }

@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use proto::admin::bucket::BUCKET_IS_FULL;
 use proto::bucket::layout::Owner;
 use tokio::time::Instant;
 
@@ -29,6 +30,8 @@ pub(super) struct Health {
     pub(super) owner: Option<OwnerCheck>,
     read: Option<(Instant, ObjectError)>,
     write: Option<(Instant, ObjectError)>,
+    /// Size of the blob of `write` if the bucket had no room for it, else 0.
+    refused_bytes: u64,
 }
 
 pub(super) struct OwnerCheck {
@@ -51,8 +54,13 @@ impl Health {
         self.read = Some((Instant::now() + time, error));
     }
 
-    pub(super) fn set_write_failure(&mut self, error: Option<ObjectError>) {
-        self.write = error.map(|error| (Instant::now() + FAILURE_TIME, error));
+    /// A full bucket still takes small blobs, so these do not end its failure.
+    pub(super) fn set_upload_result(&mut self, size: u64, error: Option<ObjectError>) {
+        if error.is_some() || size >= self.refused_bytes {
+            let is_full = error.as_ref().is_some_and(|error| error.to_string().contains(BUCKET_IS_FULL));
+            self.refused_bytes = if is_full { size } else { 0 };
+            self.write = error.map(|error| (Instant::now() + FAILURE_TIME, error));
+        }
     }
 
     pub(super) fn failure(&self) -> Option<&ObjectError> {
@@ -74,4 +82,21 @@ pub(super) fn judge_owner(owner: Option<Owner>, own_id: Option<&str>) -> Result<
         _ => return Ok(()),
     };
     Err(ObjectError::Unavailable(reason.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_upload_ends_any_failure_but_that_of_a_full_bucket() {
+        for (reason, stays) in [(BUCKET_IS_FULL, true), ("no route", false)] {
+            let mut health = Health::default();
+            health.set_upload_result(100, Some(ObjectError::Unavailable(reason.into())));
+            health.set_upload_result(99, None);
+            assert_eq!(health.failure().is_some(), stays);
+            health.set_upload_result(100, None);
+            assert!(health.failure().is_none());
+        }
+    }
 }

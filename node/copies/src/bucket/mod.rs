@@ -98,8 +98,8 @@ impl HomeBucket {
         self.health.lock().owner.as_ref().is_some_and(|check| !check.has_responded)
     }
 
-    pub fn record_upload(&self, failure: Option<ObjectError>) {
-        self.health.lock().set_write_failure(failure);
+    pub fn record_upload(&self, size: u64, failure: Option<ObjectError>) {
+        self.health.lock().set_upload_result(size, failure);
     }
 
     pub fn forget_failures(&self) {

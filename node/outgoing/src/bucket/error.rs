@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use proto::admin::bucket::BUCKET_IS_FULL;
 use proto::bucket::BucketKind;
 
 use super::connector::{ErrorResponse, FailureCause, RequestFailure, printable};
@@ -42,6 +43,8 @@ pub enum BucketError {
     WrongClock,
     #[error("the bucket received other bytes than were sent: check the network and the proxy")]
     WrongChecksum,
+    #[error("{BUCKET_IS_FULL} ({0}): raise its quota, or delete images and old backups")]
+    Full(String),
     /// Has the names of the missing permissions.
     #[error("the bucket denies access: check the login, and allow it {}{}{}", .0.join(", "), .1, further_advice(.0))]
     Denied(Vec<&'static str>, ServerReason),
@@ -143,6 +146,14 @@ impl Operation {
             (416, "InvalidRange") => BucketError::WrongSize(object.to_owned()),
             (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => {
                 BucketError::Archived(object.to_owned())
+            }
+            // Ceph and MinIO.
+            (507, _) | (_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => {
+                BucketError::Full(response.describe())
+            }
+            // Garage.
+            (403, "AccessDenied") if message.contains("quota is reached") => {
+                BucketError::Full(response.describe())
             }
             (400, "BadDigest") => BucketError::WrongChecksum,
             (_, "RequestTimeTooSkewed") => BucketError::WrongClock,

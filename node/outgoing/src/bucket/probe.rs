@@ -22,6 +22,8 @@ const CONTENT: Bytes =
 pub struct BucketFeatures {
     /// Whether the bucket keeps deleted objects as old versions. Always false for Google, which does not show it.
     pub has_versions: bool,
+    /// Whether the bucket lacked the space for the test. Its settings must still be changed, to make room.
+    pub is_full: bool,
 }
 
 impl Bucket {
@@ -32,6 +34,13 @@ impl Bucket {
     /// [`BucketError::Denied`] names all missing permissions. Any other error ends the probe at once.
     #[boxed]
     pub async fn probe(&self, suffix: &str) -> Result<BucketFeatures, BucketError> {
+        match self.try_each_request(suffix).await {
+            Err(BucketError::Full(_)) => Ok(BucketFeatures { has_versions: false, is_full: true }),
+            result => result,
+        }
+    }
+
+    async fn try_each_request(&self, suffix: &str) -> Result<BucketFeatures, BucketError> {
         let name = &format!("{NAME}{suffix}");
         let mut missing = Denials::default();
         allowed(self.list(name, drop).await, &mut missing)?;
@@ -63,7 +72,7 @@ impl Bucket {
             BucketKind::Google => false,
             BucketKind::Azure => version.is_some(),
         };
-        Ok(BucketFeatures { has_versions })
+        Ok(BucketFeatures { has_versions, is_full: false })
     }
 
     /// Whether the server refuses an object and a part that have a wrong checksum. Only S3 gets checksums.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::admin::bucket::{BucketMode, BucketSummary};
+use proto::admin::bucket::{BUCKET_IS_FULL, BucketMode, BucketSummary};
 use proto::identity::NodeId;
 
 use super::facts::ClusterFacts;
@@ -32,6 +32,13 @@ pub fn bucket_failures<'a>(reports: impl Iterator<Item = (NodeId, &'a NodeReport
 fn fails(bucket: &BucketSummary, facts: &ClusterFacts) -> Option<Problem> {
     let reason =
         bucket_failures(facts.nodes.iter().map(|node| (node.node, &node.report))).into_iter().next()?;
+    let remedy = match reason.contains(BUCKET_IS_FULL) {
+        true => {
+            "Backups keep the blobs of deleted images. They expire after 7 days, but the last good one stays: if that holds the \
+             space, delete its object in backups/. This shows how much only backups need:"
+        }
+        false => "Fix the cause. The nodes try again by themselves; this shows all their failures:",
+    };
     Some(Problem {
         kind: ProblemKind::BucketFails,
         subject: None,
@@ -41,7 +48,7 @@ fn fails(bucket: &BucketSummary, facts: &ClusterFacts) -> Option<Problem> {
             "Pulls of blobs that no disk has may fail. Pushes go on until the disks are full. Waiting for the bucket: {}.",
             bucket.waiting
         ),
-        remedy: "Fix the cause. The nodes try again by themselves; this shows all their failures:".to_owned(),
+        remedy: remedy.to_owned(),
         command: "shoal bucket status".to_owned(),
     })
 }

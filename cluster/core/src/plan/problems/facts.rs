@@ -2,6 +2,7 @@
 
 use proto::admin::bucket::BucketSummary;
 use proto::admin::edges::EdgeInfo;
+use proto::backup::AbandonedBackup;
 use proto::identity::{HostPort, NodeId};
 
 use super::robot::ExpiringRobot;
@@ -42,6 +43,8 @@ pub struct ClusterFacts {
     pub scanning: ScanningFacts,
     /// `None`: no backups are scheduled.
     pub backups: Option<ScheduledBackups>,
+    /// Those in the target of the schedule.
+    pub abandoned_backups: Vec<AbandonedBackup>,
     /// The home of blobs, and the time at which it was first set.
     pub bucket: Option<(BucketSummary, u64)>,
 }

@@ -42,6 +42,7 @@ pub enum ProblemKind {
     CacheDeletionsStopped,
     CacheFull,
     CoolDownStuck,
+    AbandonedBackup,
     DeletionsDenied,
     RobotExpires,
     PasswordExpires,
@@ -54,7 +55,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 44] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -89,6 +90,7 @@ impl ProblemKind {
         Self::CacheDeletionsStopped,
         Self::CacheFull,
         Self::CoolDownStuck,
+        Self::AbandonedBackup,
         Self::DeletionsDenied,
         Self::RobotExpires,
         Self::PasswordExpires,
@@ -105,7 +107,8 @@ impl ProblemKind {
         match self {
             Self::NoQuorum | Self::DamagedBlobs => Health::Failing,
             // Reminders: everything works as it was set up.
-            Self::DeletionsDenied
+            Self::AbandonedBackup
+            | Self::DeletionsDenied
             | Self::RobotExpires
             | Self::PasswordExpires
             | Self::GatePassesUnrated
@@ -152,6 +155,7 @@ impl ProblemKind {
             Self::CacheDeletionsStopped => "cache-deletions-stopped",
             Self::CacheFull => "cache-full",
             Self::CoolDownStuck => "cool-down-stuck",
+            Self::AbandonedBackup => "abandoned-backup",
             Self::DeletionsDenied => "deletions-denied",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",

@@ -1,5 +1,6 @@
 //! `shoal backup schedule`, `update`, `status` and `unschedule`: backups that the cluster makes by itself.
 
+use proto::backup::AbandonedBackup;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -102,7 +103,8 @@ pub(super) fn remove(options: &CommonArgs) -> Result<String, ClientError> {
 }
 
 fn table(status: &BackupStatus) -> String {
-    let BackupStatus { schedule: Some(schedule), last, is_running, next_ms, failure } = status else {
+    let BackupStatus { schedule: Some(schedule), last, is_running, next_ms, failure, abandoned } = status
+    else {
         return "there are no scheduled backups: see `shoal backup schedule --help`\n".to_owned();
     };
     let interval = humantime::format_duration(Duration::from_secs(schedule.interval_seconds));
@@ -117,6 +119,14 @@ fn table(status: &BackupStatus) -> String {
         ),
     ];
     rows.splice(1..1, schedule.endpoint.iter().map(|endpoint| ("endpoint", endpoint.clone())));
+    rows.extend(abandoned.iter().map(abandoned_row));
     rows.extend(failure.as_ref().map(|failure| ("last failure", failure.clone())));
     pairs(rows)
+}
+
+pub(crate) fn abandoned_row(AbandonedBackup { name, until_ms }: &AbandonedBackup) -> (&'static str, String) {
+    (
+        "abandoned",
+        format!("{name} may have changes that this cluster lacks; it stays until {}", format_time(*until_ms)),
+    )
 }

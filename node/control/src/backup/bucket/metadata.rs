@@ -8,7 +8,7 @@ use proto::encrypted_backup::{Encryptor, RecoveryKey, SavedKey};
 use store::{RegistryError, Store};
 
 use super::error::BucketBackupError;
-use super::stored::{StoredBackup, list_backups};
+use super::stored::list_backups;
 use crate::backup::state_export::StateExport;
 use crate::job_run::error::JobError;
 
@@ -46,14 +46,14 @@ pub(crate) async fn send(
     Ok(object)
 }
 
-/// Makes the backup appear, and returns all backups. Deletes it again if the bucket does not return it as it was sent,
+/// Makes the backup appear. Deletes it again if the bucket does not return it as it was sent,
 /// because a restore takes the newest.
 pub(crate) async fn publish(
     bucket: &Bucket,
     key: &RecoveryKey,
     name: &str,
     object: ObjectWriter,
-) -> Result<Vec<StoredBackup>, BucketBackupError> {
+) -> Result<(), BucketBackupError> {
     object.finish().await?;
     let backups = list_backups(bucket).await?;
     let new = backups.iter().find(|backup| backup.name == name);
@@ -62,5 +62,5 @@ pub(crate) async fn publish(
     if let Err(BucketBackupError::Decrypt { .. }) = read {
         bucket.delete(&backup_object(name)).await?;
     }
-    read.map(|_| backups)
+    read.map(drop)
 }

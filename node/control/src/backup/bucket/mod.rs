@@ -2,7 +2,7 @@
 
 mod error;
 pub(crate) mod metadata;
-mod prune;
+pub(super) mod prune;
 pub(crate) mod setup;
 mod stored;
 pub(super) mod unfinished;

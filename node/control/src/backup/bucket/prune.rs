@@ -1,9 +1,10 @@
 //! Deletes old backups from a bucket, and the blobs that no other backup needs.
 //!
-//! Only objects that the bucket had before this run copied anything are candidates. If the new backup does not need one,
+//! Only objects that the bucket had before this run copied anything are candidates. If a later state does not need one,
 //! its record is gone, and no later backup can need it. So no waiting time is necessary, provided that no other run is
 //! active: [`WriteGuard`] checks that before each batch. If a backup cannot be read, no blob is deleted.
 
+use blobs::BlobCopy;
 use cluster::StateReader;
 use cluster_core::record::Job;
 use cluster_core::state;
@@ -15,8 +16,7 @@ use proto::secret::EncryptedSecret;
 use store::Store;
 
 use super::error::BucketBackupError;
-use super::stored::{StoredBackup, StoredBlobs};
-use crate::backup::retention;
+use super::stored::{StoredBlobs, list_backups};
 use crate::backup::schedule::CurrentSchedule;
 use crate::job_run::error::JobError;
 
@@ -26,7 +26,7 @@ const MAX_CONCURRENT_DELETIONS: usize = 16;
 
 /// Facts that must still hold when a run publishes a backup or deletes objects.
 #[derive(PartialEq, Eq)]
-pub(super) struct WriteGuard {
+struct WriteGuard {
     cluster_id: String,
     run_number: Option<u64>,
     encrypted_recovery_key: Option<EncryptedSecret>,
@@ -38,13 +38,13 @@ impl WriteGuard {
         Ok(CurrentSchedule::read(reader)?.map(|current| Self::new(&current, run.map(|run| run.number))))
     }
 
-    pub(super) fn new(current: &CurrentSchedule, run_number: Option<u64>) -> Self {
+    fn new(current: &CurrentSchedule, run_number: Option<u64>) -> Self {
         let encrypted_recovery_key = current.stored.encrypted_recovery_key.clone();
         Self { cluster_id: current.stored.cluster_id.clone(), run_number, encrypted_recovery_key }
     }
 
     /// Fails if another cluster owns the bucket, or if the cluster has started another run.
-    pub(super) async fn check(&self, store: &Store, bucket: &Bucket) -> Result<(), JobError> {
+    async fn check(&self, store: &Store, bucket: &Bucket) -> Result<(), JobError> {
         match bucket.owner().await? {
             None => return Err(BucketBackupError::NoOwner.into()),
             Some(owner) if owner.is_home => return Err(BucketBackupError::HomeOfBlobs.into()),
@@ -58,35 +58,62 @@ impl WriteGuard {
     }
 }
 
-pub(super) struct Pruning<'a> {
-    pub(super) store: &'a Store,
-    pub(super) bucket: &'a Bucket,
-    pub(super) key: &'a RecoveryKey,
-    pub(super) guard: &'a WriteGuard,
+/// The bucket of a schedule, as one run may use it.
+pub(in crate::backup) struct OwnBucket {
+    pub(in crate::backup) bucket: Bucket,
+    pub(in crate::backup) key: RecoveryKey,
+    guard: WriteGuard,
+    /// Reason why the uploads of earlier runs were not aborted.
+    pub(in crate::backup) abort_failure: Option<String>,
 }
 
-impl Pruning<'_> {
-    /// `backups` are all that the bucket has. `candidates` are the blobs that the backup `new` does not need.
-    pub(super) async fn run(
+impl OwnBucket {
+    /// Also aborts the uploads of earlier runs.
+    pub(in crate::backup) async fn open(
+        store: &Store,
+        current: &CurrentSchedule,
+        run_number: Option<u64>,
+    ) -> Result<Self, JobError> {
+        let bucket = super::open(store, &current.stored.schedule.bucket()).await?;
+        let guard = WriteGuard::new(current, run_number);
+        guard.check(store, &bucket).await?;
+        let aborted = bucket.abort_unfinished_uploads().await;
+        if let Ok(uploads @ 1..) = aborted {
+            tracing::info!(bucket = %bucket.url(), uploads, "aborted the unfinished uploads of earlier backups");
+        }
+        let key = super::decrypt_recovery_key(store, current.stored.encrypted_recovery_key.as_ref()).await;
+        let key = key.ok_or(BucketBackupError::NoRecoveryKey)?;
+        Ok(Self { bucket, key, guard, abort_failure: aborted.err().map(|error| error.to_string()) })
+    }
+
+    pub(super) async fn check_guard(&self, store: &Store) -> Result<(), JobError> {
+        self.guard.check(store, &self.bucket).await
+    }
+
+    /// Deletes the `expired` backups, and those of `candidates` that neither the others nor `needed` name. `needed` are the
+    /// blobs of the backup `new`, which need not exist yet.
+    pub(in crate::backup) async fn prune(
         &self,
-        backups: Vec<StoredBackup>,
-        new: &str,
-        keep: usize,
+        store: &Store,
+        expired: &[String],
+        (new, needed): (&str, &[BlobCopy]),
         mut candidates: StoredBlobs,
     ) -> Result<(), JobError> {
-        let expired = retention::expired(backups.iter().map(|backup| backup.name.as_str()), new, keep);
-        self.delete(expired.iter().map(|name| backup_object(name)).collect()).await?;
-        for backup in backups.iter().filter(|backup| backup.name != new && !expired.contains(&&*backup.name))
-        {
+        self.delete(store, expired.iter().map(|name| backup_object(name)).collect()).await?;
+        for copy in needed {
+            candidates.0.remove(&(copy.digest, copy.generation));
+        }
+        let backups = list_backups(&self.bucket).await?;
+        for backup in backups.iter().filter(|backup| backup.name != new && !expired.contains(&backup.name)) {
             if candidates.0.is_empty() {
                 break;
             }
             let keep_blob = |blob| {
                 candidates.0.remove(&blob);
             };
-            backup.for_each_blob(self.bucket, self.key, keep_blob).await?;
+            backup.for_each_blob(&self.bucket, &self.key, keep_blob).await?;
         }
-        self.delete(candidates.0.keys().map(blob_object).collect()).await?;
+        self.delete(store, candidates.0.keys().map(blob_object).collect()).await?;
         if !expired.is_empty() || !candidates.0.is_empty() {
             let (backups, blobs, size_bytes) =
                 (expired.len(), candidates.0.len(), candidates.0.values().sum::<u64>());
@@ -96,9 +123,9 @@ impl Pruning<'_> {
         Ok(())
     }
 
-    async fn delete(&self, objects: Vec<String>) -> Result<(), JobError> {
+    async fn delete(&self, store: &Store, objects: Vec<String>) -> Result<(), JobError> {
         for batch in objects.chunks(BATCH_SIZE) {
-            self.guard.check(self.store, self.bucket).await?;
+            self.check_guard(store).await?;
             let deletions: Vec<_> = batch.iter().map(|object| self.bucket.delete(object)).collect();
             stream::iter(deletions).buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
         }

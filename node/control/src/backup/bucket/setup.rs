@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 const VERSIONS_NOTE: &str = "the bucket keeps versions, so deleting objects frees no space: add a lifecycle rule \
     that deletes noncurrent versions";
+const FULL_NOTE: &str = "the bucket is full, so not all permissions were tested";
 const SOFT_DELETE_NOTE: &str = "by default, Google keeps deleted objects for seven days, and bills them: to avoid \
     that, turn off the bucket's soft delete";
 const UPLOADS_NOTE: &str = "if the cluster is lost while it writes, unfinished uploads stay in the bucket. This \
@@ -194,11 +195,13 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
         (false, _) => choose_key(&content, given.as_ref(), (stored.as_ref(), is_same_target == Some(true))),
     };
     let chosen = chosen.map_err(|error| refused(&error))?;
-    let mut notes = notes(bucket.url().kind(), bucket.probe("").await.map_err(|error| refused(&error))?);
+    let features = bucket.probe("").await.map_err(|error| refused(&error))?;
+    let mut notes = notes(bucket.url().kind(), features);
     if *is_home {
         notes.extend(probe_at_other_nodes(control, location).await?);
     }
-    let checks_uploads = *is_home && bucket.checks_uploads().await.map_err(|error| refused(&error))?;
+    let checks_uploads =
+        *is_home && !features.is_full && bucket.checks_uploads().await.map_err(|error| refused(&error))?;
     let key = chosen.cloned().map_or_else(random_key, Ok)?;
     let encrypted_key = match encrypted.filter(|_| stored.as_ref() == Some(&key)) {
         // A running backup ends if this changes.
@@ -283,7 +286,13 @@ fn notes(kind: BucketKind, features: BucketFeatures) -> Vec<String> {
     };
     let versions = features.has_versions.then(|| VERSIONS_NOTE.to_owned());
     let soft_delete = (kind == BucketKind::Google).then(|| SOFT_DELETE_NOTE.to_owned());
-    versions.into_iter().chain(soft_delete).chain(rule.map(|rule| format!("{UPLOADS_NOTE} {rule}"))).collect()
+    let full = features.is_full.then(|| FULL_NOTE.to_owned());
+    versions
+        .into_iter()
+        .chain(full)
+        .chain(soft_delete)
+        .chain(rule.map(|rule| format!("{UPLOADS_NOTE} {rule}")))
+        .collect()
 }
 
 #[cfg(test)]
@@ -319,8 +328,11 @@ mod tests {
 
     #[test]
     fn only_google_gets_the_note_about_soft_delete() {
-        let has_note =
-            |kind| notes(kind, BucketFeatures { has_versions: false }).concat().contains("soft delete");
+        let has_note = |kind| {
+            notes(kind, BucketFeatures { has_versions: false, is_full: false })
+                .concat()
+                .contains("soft delete")
+        };
         assert_eq!(
             [BucketKind::Google, BucketKind::S3, BucketKind::Azure].map(has_note),
             [true, false, false]

@@ -7,14 +7,14 @@ use std::pin::pin;
 use futures::TryStreamExt as _;
 use macros::boxed;
 use outgoing::{Bucket, BucketError};
-use proto::backup::{BackupError, Decoder, Frame};
+use proto::backup::{BackupError, BackupHeader, Decoder, Frame};
 use proto::blob::BlobCopy;
 use proto::bucket::layout::{BACKUPS, BLOBS, BlobKey, backup_object, parse_backup_object, parse_blob_object};
 use proto::encrypted_backup::{DecryptError, Decryptor, HEADER_SIZE, RecoveryKey, SavedKey};
 use tokio::task::block_in_place;
 
 use super::error::BucketBackupError;
-use crate::backup::retention::is_scheduled_name;
+use crate::backup::names::is_scheduled_name;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredBackup {
@@ -65,6 +65,34 @@ impl StoredBackup {
         Ok(receive(&rest).map_continue(|()| keys))
     }
 
+    /// Returns the header of the backup file. `None`: it is damaged.
+    pub(crate) async fn file_header(
+        &self,
+        bucket: &Bucket,
+        key: &RecoveryKey,
+    ) -> Result<Option<BackupHeader>, BucketBackupError> {
+        let mut decoder = Decoder::default();
+        let read = self.decrypt(bucket, key, |content| {
+            decoder.push(content);
+            match decoder.next_frame() {
+                Ok(None) => ControlFlow::Continue(()),
+                Ok(Some(Frame::Head(header))) => ControlFlow::Break(Some(header)),
+                _ => ControlFlow::Break(None),
+            }
+        });
+        match read.await {
+            Err(BucketBackupError::Decrypt { name, reason: DecryptError::WrongKey }) => {
+                Err(BucketBackupError::ReplacedKey(name))
+            }
+            read => Ok(unless_unreadable(read)?.and_then(ControlFlow::break_value).flatten()),
+        }
+    }
+
+    /// Reads all of the backup.
+    pub(crate) async fn is_good(&self, bucket: &Bucket, key: &RecoveryKey) -> Result<bool, BucketError> {
+        Ok(unless_unreadable(self.decrypt(bucket, key, |_| ControlFlow::<()>::Continue(())).await)?.is_some())
+    }
+
     /// Calls `visit` for each blob that the backup needs. Reads only the beginning of the file, where they are listed.
     pub(crate) async fn for_each_blob(
         &self,
@@ -90,6 +118,15 @@ impl StoredBackup {
         });
         let result = read.await?.break_value().unwrap_or_else(|| decoder.finish());
         result.map_err(|reason| BucketBackupError::Content { name: self.name.clone(), reason })
+    }
+}
+
+/// Only an outage stays an error.
+fn unless_unreadable<T>(read: Result<T, BucketBackupError>) -> Result<Option<T>, BucketError> {
+    match read {
+        Err(BucketBackupError::Bucket(BucketError::NoObject(_) | BucketError::Archived(_))) => Ok(None),
+        Err(BucketBackupError::Bucket(error)) => Err(error),
+        read => Ok(read.ok()),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod cache;
 mod faults;
+mod lines;
 mod moves;
 mod sweep;
 
