@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::backup::{BackupError, BackupHeader, Decoder, Frame};
+use crate::identity::SYSTEM_REGION;
 
 const CHUNK_SIZE: usize = 1 << 20;
 
@@ -100,7 +101,7 @@ impl<R: Read> BackupReader<R> {
     }
 }
 
-/// Number of records in a backup.
+/// Number of records in a backup. Repositories, tags and manifests are those of users, without the cluster's own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BackupCounts {
     pub repositories: u64,
@@ -122,6 +123,10 @@ impl BackupCounts {
                 self.blobs += 1;
                 self.blob_bytes = self.blob_bytes.saturating_add(blob.size);
             }
+            // These keys go on with the account, a zero byte, the region and another zero byte.
+            Frame::Pair(key, _)
+                if matches!(key.first(), Some(b'r' | b't' | b'm'))
+                    && key.split(|byte| *byte == 0).nth(1) == Some(SYSTEM_REGION.as_bytes()) => {}
             // The first byte of a key is the kind of its record, in every release.
             Frame::Pair(key, _) => match key.first() {
                 Some(b'r') => self.repositories += 1,

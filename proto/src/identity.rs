@@ -96,7 +96,7 @@ pub struct RegistryId {
 const PUBLIC_REGION: &str = "ecr-public";
 
 /// Pseudo-region of the cluster's internal data. Nodes cannot be in it.
-const SYSTEM_REGION: &str = "system";
+pub(crate) const SYSTEM_REGION: &str = "system";
 
 impl Region {
     /// Returns whether this is the pseudo-region of public registries.

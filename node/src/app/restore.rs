@@ -110,7 +110,7 @@ impl Restore {
             Keyring::open(data.path())?.merge_keys(&keys)?;
         }
         warn("writing the metadata");
-        let CheckedBackup { head, counts, .. } = backup;
+        let CheckedBackup { head, counts, disk_copies, .. } = backup;
         let position = Position { term: head.term, index: head.index };
         // The node announces its real address at its first start.
         let address = PeerAddress::new(PeerKey::new(key.public()), vec!["127.0.0.1:5001".parse()?])?;
@@ -124,15 +124,7 @@ impl Restore {
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
         self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())?;
-        if let Some(later) = &source.later {
-            warn(&format!(
-                "the bucket has later backups. Once this cluster takes over, the last one, {later}, stays for 7 days"
-            ));
-        }
-        warn(PAUSED_JOBS);
-        if has_bucket {
-            warn(READ_ONLY_BUCKET);
-        }
+        warn_of_next_steps(&source, has_bucket.then_some(disk_copies));
         if head.is_in_home_bucket && !missing.is_empty() {
             bail!(
                 "the restore is incomplete: the bucket does not give {} blobs of a sample. The node can be started, and \
@@ -263,9 +255,28 @@ impl Restore {
         let file = self.data_dir.join("secrets.keys");
         format!(
             "{locked_access_keys} access keys do not work without the file secrets.keys, which backup files lack. \
-             Copy it from a node of the saved cluster to {} before the start, or create new access keys\n",
+             Copy it from a node of the saved cluster to {} before the start, or create new access keys. `shoal encryption-key list` shows the other secrets \
+             that need it\n",
             file.display()
         )
+    }
+}
+
+/// `disk_copies`: `None` if the cluster has no bucket.
+fn warn_of_next_steps(source: &BackupSource, disk_copies: Option<u32>) {
+    if let Some(later) = &source.later {
+        warn(&format!(
+            "the bucket has later backups. Once this cluster takes over, the last one, {later}, stays for 7 days"
+        ));
+    }
+    warn(PAUSED_JOBS);
+    let Some(disk_copies) = disk_copies else { return };
+    warn(READ_ONLY_BUCKET);
+    if disk_copies > 0 {
+        warn(&format!(
+            "the bucket has --disk-copies {disk_copies}. After the take-over, this node downloads blobs while a fifth of its \
+             disk is free: let the other nodes join"
+        ));
     }
 }
 

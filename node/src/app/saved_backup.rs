@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use blobs::BlobCopy;
 use cluster::StorageError;
-use cluster_core::state::migration::blob_in_bucket;
+use cluster_core::state::migration::{self, blob_in_bucket};
 use cluster_core::state::saved_state::{Contradictions, SavedStateCheck, default_registry};
 use cluster_core::view::Pair;
 use proto::backup::{BackupHeader, Frame, ReferencedBlob};
@@ -25,12 +25,15 @@ pub(super) struct CheckedBackup {
     pub(super) registry: Option<RegistryId>,
     /// Blobs that the saved cluster had in the bucket that was their home.
     pub(super) in_bucket: BTreeSet<Digest>,
+    /// Copies of these blobs that its disks kept.
+    pub(super) disk_copies: u32,
 }
 
 impl CheckedBackup {
     /// Reads the whole file.
     pub(super) fn read(file: &Path) -> Result<Self, BackupFileError> {
         let (mut check, mut registry, mut in_bucket) = (SavedStateCheck::default(), None, BTreeSet::new());
+        let mut disk_copies = 0;
         let (head, counts) = BackupReader::open(file, File::open)?.verify_with(|frame| match frame {
             Frame::Head(_) => {}
             // A blob with an invalid digest is skipped, so the check reports that the backup's list of blobs lacks it.
@@ -42,10 +45,11 @@ impl CheckedBackup {
             Frame::Pair(key, value) => {
                 check.add_pair(key, value);
                 in_bucket.extend(blob_in_bucket(key, value));
+                disk_copies = migration::disk_copies(key, value).unwrap_or(disk_copies);
                 registry = registry.take().or_else(|| default_registry(key, value));
             }
         })?;
-        Ok(Self { head, counts, contradictions: check.finish(), registry, in_bucket })
+        Ok(Self { head, counts, contradictions: check.finish(), registry, in_bucket, disk_copies })
     }
 }
 

@@ -129,6 +129,24 @@ pub fn plan_repair(input: &RepairInput<'_>, limits: Limits) -> Plan {
     plan
 }
 
+impl Plan {
+    /// Leaves out the fetches of blobs that the bucket has, beyond `room_bytes`. Such copies are only for outages of the
+    /// bucket, and must not fill a disk: a restored node is the home of all of them.
+    pub fn limit_copies_of_bucket(&mut self, input: &RepairInput<'_>, mut room_bytes: u64) {
+        let is_in_bucket = |step: &Step| {
+            input.blobs.iter().any(|(digest, record)| *digest == step.digest && record.copies.is_in_bucket())
+        };
+        self.steps.retain(|step| match (&step.action, step.reason) {
+            (Action::Fetch { size, .. }, Reason::HomeWithoutCopy)
+                if input.placement.has_active_bucket() && is_in_bucket(step) =>
+            {
+                room_bytes.checked_sub(*size).map(|left| room_bytes = left).is_some()
+            }
+            _ => true,
+        });
+    }
+}
+
 fn add_fetches(plan: &mut Plan, fetches: Vec<(usize, Step)>, limits: Limits) {
     let mut bytes = 0u64;
     for (count, (_, step)) in fetches.into_iter().enumerate() {

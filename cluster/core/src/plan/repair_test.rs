@@ -177,6 +177,26 @@ fn an_unused_blob_is_fetched_only_from_a_bucket_that_is_being_removed() {
 }
 
 #[test]
+fn only_copies_of_what_the_bucket_has_stop_when_the_room_is_used() {
+    let in_bucket = BlobRecord { copies: Copies::default().with_bucket(true), ..record(&[]) };
+    let bucket = Some(BucketRecord { version: 1, disk_copies: 1, state: BucketState::Active });
+    let input = RepairInput {
+        node: node(1),
+        placement: &PlacementNodes { bucket, ..placement(&[1]) },
+        reachable: &BTreeSet::from([node(2)]),
+        now_ms: 1,
+        blobs: &[(digest(1), in_bucket.clone()), (digest(2), in_bucket), (digest(3), record(&[2]))],
+        files: &BTreeSet::new(),
+    };
+    let steps = |room_bytes| {
+        let mut plan = plan_repair(&input, NO_LIMITS);
+        plan.limit_copies_of_bucket(&input, room_bytes);
+        plan.steps.len()
+    };
+    assert_eq!([0, 19, 20].map(steps), [1, 2, 3]);
+}
+
+#[test]
 fn limits_hold_and_blobs_with_the_fewest_copies_come_first() {
     let placement = placement(&[1, 2, 3]);
     let blobs: Vec<_> =

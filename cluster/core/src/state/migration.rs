@@ -134,6 +134,11 @@ pub fn blob_in_bucket(key: &[u8], value: &[u8]) -> Option<Digest> {
     digest_of_blob(key).filter(|_| BlobRecord::decode(value).is_ok_and(|record| record.copies.is_in_bucket()))
 }
 
+/// Returns how many copies of the bucket's blobs the disks keep, if this is the bucket's record.
+pub fn disk_copies(key: &[u8], value: &[u8]) -> Option<u32> {
+    Some(crate::record::BucketRecord::decode(Some(value).filter(|_| key == key::BUCKET)?).ok()?.disk_copies)
+}
+
 /// Returns the digest of the blob whose record has this key, or `None` for other keys.
 pub fn digest_of_blob(key: &[u8]) -> Option<Digest> {
     Digest::from_bytes(key.strip_prefix(key::BLOBS)?)

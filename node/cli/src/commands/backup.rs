@@ -67,6 +67,9 @@ pub enum Command {
     /// Let a restored cluster run the exports, imports, webhooks, scanners and backups of the one that it replaces
     #[command(mut_arg("dry_run", |argument| argument.help("Only list the jobs that wait")))]
     Resume {
+        /// File with the recovery key of the backups in a bucket, if the cluster was restored without secrets.keys
+        #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
+        recovery_key_file: Option<PathBuf>,
         #[command(flatten)]
         change: ChangeArgs,
         #[command(flatten)]
@@ -110,7 +113,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Schedule(args) => schedule::set(&args),
         Command::Update { schedule, unset } => schedule::update(&schedule, unset),
         Command::Show(options) => options.get("backup/schedule/show", setting::table),
-        Command::Resume { change, options } => resume::run(change, &options),
+        Command::Resume { recovery_key_file, change, options } => {
+            resume::run(recovery_key_file.as_deref(), change, &options)
+        }
         Command::Status(options) => schedule::show(&options),
         Command::Unschedule(options) => schedule::remove(&options),
         Command::Fetch(args) => fetch::run(&args),

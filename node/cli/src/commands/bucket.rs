@@ -10,7 +10,7 @@ use proto::admin::bucket::{
 use proto::bucket::BucketUrl;
 use serde_json::{Value, json};
 
-use super::backup::bucket::{BucketServerArgs, read_recovery_key};
+use super::backup::bucket::{BucketServerArgs, recovery_key_text};
 use super::backup::schedule::{abandoned_row, describe_key};
 use super::setting::{self, ChangeArgs, UnsetArgs};
 use crate::client::ClientError;
@@ -48,6 +48,9 @@ pub enum Command {
     },
     /// Let this cluster write to its bucket, after a restore or after the bucket was emptied. Any other cluster stops that
     TakeOver {
+        /// File with the recovery key of the bucket, if the cluster was restored without secrets.keys
+        #[arg(long, value_name = "FILE")]
+        recovery_key_file: Option<PathBuf>,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
@@ -113,8 +116,14 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Show(options) => options.get("bucket/show", setting::table),
         Command::Status(watched) => watched.run(|options| options.get("bucket", table)),
         Command::Check { read, options } => check(read, &options),
-        Command::TakeOver { confirmation, options } => {
+        Command::TakeOver { recovery_key_file, confirmation, options } => {
+            let key = recovery_key_text(recovery_key_file.as_deref())?;
             confirmation.ask_if_terminal("In time, this deletes the blobs that only another cluster needs. Has that one stopped for good?")?;
+            if let Some(key) = key {
+                options
+                    .client()?
+                    .post::<Value>("bucket/update", &json!({"changes": {"recovery_key": key}}))?;
+            }
             options.post("bucket/take-over", &json!({}), describe_change)
         }
         Command::Remove(args) => remove(&args),
@@ -124,12 +133,6 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 impl SetArgs {
     /// Returns the options as members of [`proto::admin::bucket::SetBucket`].
     fn members(&self) -> Result<Value, ClientError> {
-        let key = self
-            .recovery_key_file
-            .as_deref()
-            .map(read_recovery_key)
-            .transpose()
-            .map_err(ClientError::refused)?;
         Ok(json!({
             "url": self.bucket.as_ref().map(ToString::to_string),
             "endpoint": self.server.endpoint,
@@ -139,7 +142,7 @@ impl SetArgs {
             "machine_role": self.server.machine_role,
             "disk_copies": self.disk_copies,
             "rate": self.rate,
-            "recovery_key": key.map(|key| key.reveal()),
+            "recovery_key": recovery_key_text(self.recovery_key_file.as_deref())?,
             "new_recovery_key": self.new_recovery_key,
         }))
     }

@@ -114,6 +114,10 @@ async fn change(
             (stored.encrypted_recovery_key, stored.checks_uploads) =
                 (prepared.encrypted_key.clone(), prepared.checks_uploads);
         }
+        if let Some(key) = request.recovery_key.filter(|_| prepared.is_none()) {
+            stored.encrypted_recovery_key =
+                setup::accept_key(control, &stored.settings.location, &key).await?;
+        }
         stored.backup.take_if(|_| request.new_recovery_key);
         Ok((edit.store(stored).await?, prepared, request.new_recovery_key))
     })
@@ -200,14 +204,14 @@ async fn prepare(
         if request.settings.disk_copies > present.disk_copies && current.record.is_active() {
             check_space(control, current.record, request.settings.disk_copies).await?;
         }
-        let changes_key = request.recovery_key.is_some() || request.new_recovery_key;
         if request.new_recovery_key && !current.is_own {
             return Err(Error::conflict(
                 "this cluster only reads the bucket: first run `shoal bucket take-over`",
             ));
         }
-        // These settings can be changed while the bucket fails.
-        if present.location == *location && *present != request.settings && !changes_key {
+        // These settings can be changed while the bucket fails, or has another owner.
+        let has_changes = *present != request.settings || request.recovery_key.is_some();
+        if present.location == *location && has_changes && !request.new_recovery_key {
             return Ok(None);
         }
         check_same_objects(control, current, location).await?;

@@ -15,10 +15,12 @@ use std::time::Duration;
 use blobs::BlobCopy;
 use cluster::Metadata;
 use cluster_core::command::{Command, ConfirmCopies, Response};
+use cluster_core::plan::cache::room_for_bucket;
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::repair::{self, Action, Limits, Reason, RepairInput, Step};
 use cluster_core::record::{BlobRecord, NodeKind, NodeState, REPLICAS};
 use cluster_core::state::{self, Page};
+use copies::bucket::CurrentBucket;
 use copies::service::CopyService;
 use futures::StreamExt as _;
 use macros::boxed;
@@ -165,12 +167,23 @@ impl Repair {
         let node = self.copies.own_receipt().node;
         let input =
             RepairInput { node, placement: &placement, reachable: &reachable, now_ms, blobs, files: &files };
-        let plan = repair::plan_repair(&input, LIMITS);
+        let mut plan = repair::plan_repair(&input, LIMITS);
+        if placement.has_active_bucket() && !plan.steps.is_empty() {
+            plan.limit_copies_of_bucket(&input, self.room_for_bucket().await?);
+        }
         if let Some(example) = plan.without_source.first() {
             let count = plan.without_source.len();
             tracing::warn!(count, %example, "some blobs have no reachable copy");
         }
         Ok(plan.steps)
+    }
+
+    /// A restored cluster that only reads its bucket may be a rehearsal, and downloads only what is pulled.
+    async fn room_for_bucket(&self) -> Result<u64, RegistryError> {
+        let is_own = CurrentBucket::read(&self.metadata.read_local()?)?.is_some_and(|bucket| bucket.is_own);
+        let (space, available) =
+            (self.copies.blobs.volume_space().await?, self.copies.blobs.available_bytes().await?);
+        Ok(if is_own { room_for_bucket(space.size, available) } else { 0 })
     }
 
     /// Carries out one step. Returns true if it changed something.

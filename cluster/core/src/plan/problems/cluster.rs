@@ -106,13 +106,20 @@ fn no_spare_voter(facts: &ClusterFacts) -> Option<Problem> {
 
 fn too_few_copies(facts: &ClusterFacts) -> Option<Problem> {
     let blobs = facts.blobs.overdue;
+    let remedy = match &facts.bucket {
+        Some((bucket, _)) if bucket.disk_copies > 0 => {
+            "The nodes make the copies by themselves, but those of the bucket's blobs only while a fifth of their disk is \
+             free. If the number stays, add nodes, or lower `shoal bucket update --disk-copies`. Watch it:"
+        }
+        _ => "The nodes make the copies by themselves. Watch the number fall:",
+    };
     (blobs > 0).then(|| Problem {
         kind: ProblemKind::TooFewCopies,
         subject: None,
         since_ms: None,
         summary: format!("blobs with fewer than {} copies: {blobs}", facts.wanted_copies),
         effect: "If more disks fail, images may be lost.".to_owned(),
-        remedy: "The nodes make the copies by themselves. Watch the number fall:".to_owned(),
+        remedy: remedy.to_owned(),
         command: "shoal status --watch".to_owned(),
     })
 }

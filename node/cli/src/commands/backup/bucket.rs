@@ -5,6 +5,7 @@ use std::path::Path;
 use proto::admin::bucket::BucketLocation;
 use proto::encrypted_backup::RecoveryKey;
 
+use crate::client::ClientError;
 use crate::text_file::read_file;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
@@ -40,4 +41,9 @@ pub fn read_recovery_key(path: &Path) -> Result<RecoveryKey, String> {
     let text = read_file(path)
         .map_err(|error| format!("the file of --recovery-key-file cannot be read: {error}"))?;
     text.parse().map_err(|error| format!("the content of --recovery-key-file is {error}"))
+}
+
+/// Like [`read_recovery_key`], for a request.
+pub(crate) fn recovery_key_text(path: Option<&Path>) -> Result<Option<String>, ClientError> {
+    Ok(path.map(read_recovery_key).transpose().map_err(ClientError::refused)?.map(|key| key.reveal()))
 }

@@ -1,16 +1,31 @@
 //! `shoal backup resume`: starts the jobs that have waited since a restore.
 
+use std::path::Path;
+
 use proto::admin::backup::Resumed;
 
+use super::bucket::recovery_key_text;
 use super::schedule::describe_key;
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::commands::setting::ChangeArgs;
 use crate::output::{print, render, warn};
 
-pub(super) fn run(change: ChangeArgs, options: &CommonArgs) -> Result<String, ClientError> {
+const BACKUP_JOB: &str = "backup";
+
+pub(super) fn run(
+    key_file: Option<&Path>,
+    change: ChangeArgs,
+    options: &CommonArgs,
+) -> Result<String, ClientError> {
     let (client, request) = (options.client()?, serde_json::json!({}));
     let waiting: Resumed = client.post("backup/resume/dry-run", &request)?;
+    let key = recovery_key_text(key_file)?;
+    if key.is_some() && !waiting.jobs.iter().any(|job| job == BACKUP_JOB) {
+        return Err(ClientError::refused(
+            "no scheduled backups wait: leave out --recovery-key-file. The home of blobs takes it in `shoal bucket take-over`",
+        ));
+    }
     if waiting.jobs.is_empty() {
         return Ok(render(options.output, &waiting, |_| "No job waits after a restore.\n".to_owned()));
     }
@@ -23,7 +38,12 @@ pub(super) fn run(change: ChangeArgs, options: &CommonArgs) -> Result<String, Cl
             .confirmation
             .ask("These write and delete where the old cluster did. Has it stopped for good?")?;
     }
-    let resumed: Resumed = client.post_slow("backup/resume", &request)?;
+    if let Some(key) = &key {
+        let update = serde_json::json!({"changes": {"take_over": true, "recovery_key": key}});
+        client.post_slow::<serde_json::Value>("backup/schedule/update", &update)?;
+    }
+    let mut resumed: Resumed = client.post_slow("backup/resume", &request)?;
+    resumed.jobs.extend(key.map(|_| BACKUP_JOB.to_owned()));
     let text = render(options.output, &resumed, |resumed| describe(resumed, "is resumed"));
     let Some(reason) = resumed.backup_failure else { return Ok(text) };
     print(&text);

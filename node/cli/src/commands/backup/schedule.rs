@@ -1,19 +1,22 @@
 //! `shoal backup schedule`, `update`, `status` and `unschedule`: backups that the cluster makes by itself.
 
-use proto::backup::AbandonedBackup;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::admin::backup::{BackupScheduleResponse, BackupStatus, BackupTarget, LastBackup};
+use proto::backup::AbandonedBackup;
 use serde_json::{Value, json};
 
-use super::bucket::{BucketServerArgs, read_recovery_key};
+use super::bucket::{BucketServerArgs, recovery_key_text};
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::commands::setting::{self, ChangeArgs, UnsetArgs};
 use crate::output::{format_time, or_dash, pairs, printable};
 
 const PATH: &str = "backup/schedule";
+const DEFAULT_KEEP: u32 = 7;
+const KEEP_IN_REGISTRY: &str =
+    "another registry decides itself how long backups stay: leave out --keep, and set its retention there";
 
 #[derive(Debug, clap::Args)]
 pub struct ScheduleArgs {
@@ -24,8 +27,8 @@ pub struct ScheduleArgs {
     /// Time between two backups, such as 6h
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = humantime::parse_duration)]
     every: Option<Duration>,
-    /// Number of backups to keep in the directory or bucket. In another registry, all are kept
-    #[arg(long, value_name = "COUNT", default_value = "7", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Number of backups to keep in the directory or bucket. Not for another registry [default: 7]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Node that makes the backups, if only one has the directory: its id, or the beginning of the id [default: any]
     #[arg(long, value_name = "NODE", add = crate::complete::node())]
@@ -53,10 +56,15 @@ fn check_target(text: &str) -> Result<String, proto::admin::backup::BackupTarget
     text.parse().map(|_: BackupTarget| text.to_owned())
 }
 
+fn is_registry(target: &str) -> bool {
+    matches!(target.parse(), Ok(BackupTarget::Registry { .. }))
+}
+
 /// Returns the options as members of [`proto::admin::backup::BackupScheduleRequest`].
 fn options(args: &ScheduleArgs) -> Result<Value, ClientError> {
-    let key =
-        args.recovery_key_file.as_deref().map(read_recovery_key).transpose().map_err(ClientError::refused)?;
+    if args.keep.is_some() && args.target.as_deref().is_some_and(is_registry) {
+        return Err(ClientError::refused(KEEP_IN_REGISTRY));
+    }
     Ok(json!({
         "target": args.target,
         "interval_seconds": args.every.map(|every| every.as_secs()),
@@ -68,16 +76,24 @@ fn options(args: &ScheduleArgs) -> Result<Value, ClientError> {
         "machine_role": args.server.machine_role,
         "virtual_hosted": args.server.virtual_hosted,
         "take_over": args.take_over,
-        "recovery_key": key.map(|key| key.reveal()),
+        "recovery_key": recovery_key_text(args.recovery_key_file.as_deref())?,
     }))
 }
 
 pub(super) fn set(args: &ScheduleArgs) -> Result<String, ClientError> {
-    args.change.run(&args.options, PATH, &setting::given(options(args)?), describe_change)
+    let mut request = setting::given(options(args)?);
+    request.entry("keep").or_insert(DEFAULT_KEEP.into());
+    args.change.run(&args.options, PATH, &request, describe_change)
 }
 
 pub(super) fn update(args: &ScheduleArgs, unset: UnsetArgs) -> Result<String, ClientError> {
     let request = unset.request(None, "", options(args)?)?;
+    if args.keep.is_some() && args.target.is_none() {
+        let status: BackupStatus = args.options.client()?.get(PATH)?;
+        if status.schedule.is_some_and(|schedule| is_registry(&schedule.target)) {
+            return Err(ClientError::refused(KEEP_IN_REGISTRY));
+        }
+    }
     args.change.run(&args.options, &format!("{PATH}/update"), &request, describe_change)
 }
 

@@ -1,6 +1,5 @@
 //! Prepares a bucket for its use: tests the permissions, chooses the recovery key, and makes this cluster the owner.
 
-use proto::secret::{EncryptedSecret, SecretOwner};
 use std::time::Duration;
 
 use cluster::StateReader;
@@ -11,6 +10,7 @@ use proto::admin::bucket::BucketLocation;
 use proto::bucket::BucketKind;
 use proto::bucket::layout::{OWNER, Owner};
 use proto::encrypted_backup::{DecryptError, RecoveryKey};
+use proto::secret::{EncryptedSecret, SecretOwner};
 use runtime::telemetry::log::error_chain;
 
 use super::error::BucketBackupError;
@@ -151,6 +151,23 @@ pub(crate) async fn prepare(control: &Control, setup: &Setup<'_>) -> Result<Prep
 pub(crate) async fn owner(control: &Control, location: &BucketLocation) -> Result<Option<Owner>> {
     let read = async { Ok::<_, JobError>(super::open(&control.store, location).await?.owner().await?) };
     in_time(location, async { read.await.map_err(|error| refusal(location, &error)) }).await
+}
+
+/// Encrypts a recovery key that the operator gives, if the bucket's backups have it. Writes nothing there.
+pub(crate) async fn accept_key(
+    control: &Control,
+    location: &BucketLocation,
+    text: &str,
+) -> Result<EncryptedSecret> {
+    let key: RecoveryKey = text.parse().map_err(Error::invalid)?;
+    let check = async {
+        let bucket =
+            super::open(&control.store, location).await.map_err(|error| refusal(location, &error))?;
+        let content = read_content(&bucket).await.map_err(|error| refusal(location, &error))?;
+        choose_key(&content, Some(&key), (None, true)).map(drop).map_err(|error| refusal(location, &error))
+    };
+    in_time(location, check).await?;
+    Ok(control.store.outbound().secrets.seal(&SecretOwner::recovery_key(), key.reveal().as_bytes()).await?)
 }
 
 async fn in_time<T>(location: &BucketLocation, requests: impl Future<Output = Result<T>>) -> Result<T> {
