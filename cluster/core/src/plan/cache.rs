@@ -124,13 +124,8 @@ pub fn keep_reason(
 /// Returns the limit of a cache for which the operator has set none: a tenth of the volume. The cache of a bucket grows
 /// until a fifth of the volume is free.
 pub fn default_limit(volume_bytes: u64, free_bytes: u64, cache_bytes: u64, is_of_bucket: bool) -> u64 {
-    let spare_bytes = room_for_bucket(volume_bytes, cache_bytes.saturating_add(free_bytes));
+    let spare_bytes = cache_bytes.saturating_add(free_bytes).saturating_sub(volume_bytes / 5);
     (volume_bytes / 10).max(if is_of_bucket { spare_bytes } else { 0 })
-}
-
-/// Returns how much of the available space copies of the bucket's blobs may take. A fifth of the volume stays free.
-pub fn room_for_bucket(volume_bytes: u64, available_bytes: u64) -> u64 {
-    available_bytes.saturating_sub(volume_bytes / 5)
 }
 
 /// Chooses the copies to evict.

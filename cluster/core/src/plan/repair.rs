@@ -129,6 +129,12 @@ pub fn plan_repair(input: &RepairInput<'_>, limits: Limits) -> Plan {
     plan
 }
 
+/// Returns how much of the available space copies of the bucket's blobs may take. A fifth of the volume stays free. On a
+/// volume that other data fills, it is a fifth of what the node could use for these copies.
+pub fn room_for_bucket(volume_bytes: u64, available_bytes: u64, bucket_bytes: u64) -> u64 {
+    available_bytes.saturating_sub(volume_bytes.min(available_bytes.saturating_add(bucket_bytes)) / 5)
+}
+
 impl Plan {
     /// Leaves out the fetches of blobs that the bucket has, beyond `room_bytes`. Such copies are only for outages of the
     /// bucket, and must not fill a disk: a restored node is the home of all of them.

@@ -197,6 +197,12 @@ fn only_copies_of_what_the_bucket_has_stop_when_the_room_is_used() {
 }
 
 #[test]
+fn a_large_bucket_leaves_a_fifth_of_the_volume_free_and_a_small_one_fits_beside_other_data() {
+    assert_eq!([1000, 200, 100].map(|available| room_for_bucket(1000, available, 5000)), [800, 0, 0]);
+    assert_eq!(room_for_bucket(1000, 100, 50), 70);
+}
+
+#[test]
 fn limits_hold_and_blobs_with_the_fewest_copies_come_first() {
     let placement = placement(&[1, 2, 3]);
     let blobs: Vec<_> =

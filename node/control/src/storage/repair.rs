@@ -15,7 +15,6 @@ use std::time::Duration;
 use blobs::BlobCopy;
 use cluster::Metadata;
 use cluster_core::command::{Command, ConfirmCopies, Response};
-use cluster_core::plan::cache::room_for_bucket;
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::repair::{self, Action, Limits, Reason, RepairInput, Step};
 use cluster_core::record::{BlobRecord, NodeKind, NodeState, REPLICAS};
@@ -183,7 +182,8 @@ impl Repair {
         let is_own = CurrentBucket::read(&self.metadata.read_local()?)?.is_some_and(|bucket| bucket.is_own);
         let (space, available) =
             (self.copies.blobs.volume_space().await?, self.copies.blobs.available_bytes().await?);
-        Ok(if is_own { room_for_bucket(space.size, available) } else { 0 })
+        let bucket_bytes = self.metadata.totals()?.in_bucket.bytes;
+        Ok(if is_own { repair::room_for_bucket(space.size, available, bucket_bytes) } else { 0 })
     }
 
     /// Carries out one step. Returns true if it changed something.

@@ -108,8 +108,8 @@ fn too_few_copies(facts: &ClusterFacts) -> Option<Problem> {
     let blobs = facts.blobs.overdue;
     let remedy = match &facts.bucket {
         Some((bucket, _)) if bucket.disk_copies > 0 => {
-            "The nodes make the copies by themselves, but those of the bucket's blobs only while a fifth of their disk is \
-             free. If the number stays, add nodes, or lower `shoal bucket update --disk-copies`. Watch it:"
+            "The nodes make the copies by themselves, but fill no disk with those of the bucket's blobs. \
+             If the number stays, add nodes, or lower `shoal bucket update --disk-copies`. Watch it:"
         }
         _ => "The nodes make the copies by themselves. Watch the number fall:",
     };
