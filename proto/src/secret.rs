@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::identity::RegistryId;
 
 /// Secret, encrypted with a key that is not in the replicated state. New documents use its own form in JSON. The modules
-/// below have those of earlier ones. What they cannot read becomes a secret that no key decrypts.
+/// below have those of earlier ones. They read damaged Base64 as a secret that no key decrypts.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncryptedSecret {
     #[serde(rename = "sealed")]

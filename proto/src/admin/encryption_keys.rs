@@ -40,7 +40,7 @@ pub struct KeyRotation {
     pub secrets: BTreeMap<String, u64>,
     /// Number of secrets that cannot be decrypted. They are left unchanged.
     pub damaged: u64,
-    /// What these secrets belong to.
+    /// Names of the secrets that cannot be decrypted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreadable: Vec<String>,
 }

@@ -16,6 +16,7 @@ use super::names::is_scheduled_name;
 use super::retention::backup_names;
 use crate::job_run::error::JobError;
 
+/// Location in which the cluster itself deletes old backups.
 #[derive(Clone, Copy)]
 pub(crate) enum Place<'a> {
     Directory(&'a Path),

@@ -35,8 +35,8 @@ pub struct QueuedPush {
     pub is_sent: bool,
     /// Digests of the layers and the configuration.
     pub blobs: Vec<Digest>,
-    /// Those of `blobs` that the cluster had at the time of the push. It may free them before the delivery, so this edge
-    /// keeps the copies that it has.
+    /// Blobs that the client skipped because the cluster had them. The cluster may free them before the delivery, so this
+    /// edge keeps its copies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub borrowed: Vec<QueuedBlob>,
     /// Name of the principal that pushed.

@@ -43,7 +43,7 @@ pub struct ClusterFacts {
     pub scanning: ScanningFacts,
     /// `None`: no backups are scheduled.
     pub backups: Option<ScheduledBackups>,
-    /// Those in the target of the schedule.
+    /// Abandoned backups in the target of the schedule.
     pub abandoned_backups: Vec<AbandonedBackup>,
     /// The home of blobs, and the time at which it was first set.
     pub bucket: Option<(BucketSummary, u64)>,

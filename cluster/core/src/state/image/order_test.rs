@@ -50,7 +50,7 @@ struct Link {
     steps: VecDeque<Step>,
     /// Requests that were read from the state, and have not arrived.
     under_way: VecDeque<(Command, Route)>,
-    /// What an export has put there, by tag or digest. It deletes nothing else.
+    /// Tags and digests that an export has sent. It deletes nothing else.
     records: BTreeMap<String, Digest>,
 }
 
