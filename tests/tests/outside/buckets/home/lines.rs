@@ -86,8 +86,12 @@ fn two_days_after_a_rollback_by_the_manual_the_abandoned_line_gives_a_repository
     let yesterday = days.back_up_after(1);
     days.pass(DAY);
     let release = days.node.root().push_image(REPOSITORY, "release");
-    let last = days.back_up_after(1);
+    // The jump of the clock has started a run too. Its backup may be the first, and lack the release.
+    let first = days.back_up_after(1);
+    wait_until("a later backup", CLUSTER_TIMEOUT, || days.back_up_after(1) > first);
     days.node.stop();
+    let last = backups(&server).into_iter().max().expect("a backup");
+    let last = last.rsplit('/').next().expect("a name").trim_end_matches(".backup").to_owned();
     fs::remove_dir_all(days.node.data_dir()).expect("removed");
 
     let mut variables = String::new();
