@@ -1,8 +1,8 @@
 # Configures, starts and stops the servers that benches/compare measures.
 #
-# Sourced by that script. Uses its variables dir, blob, base_port, shoal, zot and tls, and sets pid and url. If tls is
-# not empty, the servers use the certificate in $dir. Every server is a child of the script, writes only below $dir,
-# listens only on loopback, and is stopped by its pid.
+# Sourced by that script. Uses its variables dir, blob, base_port, shoal, zot, tls and zot_users, and sets pid and
+# url. If tls is not empty, the servers use the certificate in $dir. If zot_users names a file, zot demands a login.
+# Every server is a child of the script, writes only below $dir, listens only on loopback, and is stopped by its pid.
 # shellcheck shell=bash disable=SC2154
 
 declare -A pid url
@@ -47,11 +47,12 @@ CONFIG
             ;;
         zot)
             local secure=${tls:+", \"tls\": {\"cert\": \"$dir/cert.pem\", \"key\": \"$dir/key.pem\"}"}
+            local login=${zot_users:+", \"auth\": {\"htpasswd\": {\"path\": \"$zot_users\"}}"}
             # `commit` makes zot fsync before it replies, as the two others always do.
             cat >"$dir/zot.json" <<CONFIG
 {"distSpecVersion": "1.1.1",
  "storage": {"rootDirectory": "$data", "dedupe": true, "commit": true},
- "http": {"address": "127.0.0.1", "port": "$port"$secure},
+ "http": {"address": "127.0.0.1", "port": "$port"$secure$login},
  "log": {"level": "error"}}
 CONFIG
             exec_logged zot "$zot" serve "$dir/zot.json"

@@ -13,7 +13,7 @@ use hyper::{Request, StatusCode, Uri};
 use serde::Deserialize;
 
 use crate::LoadError;
-use crate::client::{Connection, Target};
+use crate::client::{Connection, Target, read_small};
 use crate::content::Payload;
 
 /// Name and password, which `Debug` does not show.
@@ -60,20 +60,34 @@ pub async fn login(
     purpose: &Purpose,
 ) -> Result<Target, LoadError> {
     let mut connection = Connection::open(Arc::new(target.clone())).await?;
-    let ping = connection.send(Request::get("/v2/"), Payload::empty()).await?;
-    if ping.status() != StatusCode::UNAUTHORIZED {
-        return Ok(target);
+    let scope = match purpose {
+        Purpose::Repository(name) => Some(format!("repository:{name}:pull,push&scope=registry:catalog:*")),
+        Purpose::ManyRepositories => None,
+    };
+    let header = authorization(&mut connection, credentials, scope.as_deref()).await?;
+    Ok(header.map(|header| target.with_authorization(header)).unwrap_or(target))
+}
+
+/// Asks `/v2/` for its login, and returns the header for `scope`: a token, or else the credentials themselves.
+///
+/// # Errors
+/// As [`login`].
+pub async fn authorization(
+    connection: &mut Connection,
+    credentials: Option<&Credentials>,
+    scope: Option<&str>,
+) -> Result<Option<HeaderValue>, LoadError> {
+    let (ping, body) = connection.send(Request::get("/v2/"), Payload::empty()).await?.into_parts();
+    read_small(body).await?;
+    if ping.status != StatusCode::UNAUTHORIZED {
+        return Ok(None);
     }
-    let challenge = ping.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
+    let challenge = ping.headers.get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
     let challenge = challenge.ok_or(LoadError::BadReply("WWW-Authenticate"))?;
     let bearer = challenge.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));
-    match (purpose, credentials) {
-        (Purpose::Repository(repository), _) if bearer => {
-            let token = token(&target, credentials, challenge, repository).await?;
-            Ok(target.with_authorization(token))
-        }
-        (_, Some(credentials)) => Ok(target.with_authorization(credentials.0.clone())),
-        (_, None) => Ok(target),
+    match scope.filter(|_| bearer) {
+        Some(scope) => token(connection, credentials, challenge, scope).await.map(Some),
+        None => Ok(credentials.map(|credentials| credentials.0.clone())),
     }
 }
 
@@ -83,23 +97,18 @@ struct TokenReply {
 }
 
 async fn token(
-    target: &Target,
+    connection: &mut Connection,
     credentials: Option<&Credentials>,
     challenge: &str,
-    repository: &str,
+    scope: &str,
 ) -> Result<HeaderValue, LoadError> {
     let realm = parameter(challenge, "realm").ok_or(LoadError::BadReply("realm"))?;
     let realm: Uri = realm.parse().map_err(|_| LoadError::BadReply("realm"))?;
     let service = parameter(challenge, "service").unwrap_or_default();
-    let path = format!(
-        "{}?service={service}&scope=repository:{repository}:pull,push&scope=registry:catalog:*",
-        realm.path()
-    );
-    let mut request = Request::get(path);
+    let mut request = Request::get(format!("{}?service={service}&scope={scope}", realm.path()));
     if let Some(Credentials(basic)) = credentials {
         request = request.header(AUTHORIZATION, basic.clone());
     }
-    let mut connection = Connection::open(Arc::new(target.clone())).await?;
     let reply = connection.call(request, Payload::empty(), StatusCode::OK).await?;
     let reply: TokenReply = serde_json::from_slice(reply.body()).map_err(|_| LoadError::BadReply("token"))?;
     HeaderValue::from_str(&format!("Bearer {}", reply.token)).map_err(|_| LoadError::BadReply("token"))

@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
@@ -73,6 +74,8 @@ impl Target {
             .with_root_certificates(roots)
             .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        // Clients that are written in Go resume no sessions.
+        config.resumption = Resumption::disabled();
         Ok(Self { tls: Some((TlsConnector::from(Arc::new(config)), name)), ..target })
     }
 
@@ -92,6 +95,12 @@ impl Target {
     #[must_use]
     pub fn with_authorization(&self, value: HeaderValue) -> Self {
         Self { authorization: Some(value), ..self.clone() }
+    }
+
+    /// Returns the same server for a client that has not logged in yet.
+    #[must_use]
+    pub fn anonymous(&self) -> Self {
+        Self { authorization: None, ..self.clone() }
     }
 
     /// Returns the same server with a `Cookie` header for every request.
@@ -210,7 +219,7 @@ async fn start_http(
     Ok(OpenConnection { sender, _io: io })
 }
 
-async fn read_small(mut body: Incoming) -> Result<Bytes, LoadError> {
+pub(crate) async fn read_small(mut body: Incoming) -> Result<Bytes, LoadError> {
     let mut read = Vec::new();
     while let Some(frame) = body.frame().await {
         let Ok(part) = frame.map_err(LoadError::Broken)?.into_data() else { continue };

@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use anyhow::Context;
 use benches::cluster::table::{Row, table};
 use benches::cluster::{
-    Bench, Scale, SwarmSize, at_rest, collection, deltas, edges, failover, far, fleet, growth, idle_edge,
-    lists, machines, operations, report_progress, slow_links, small_images, swarm, swarms, transfer, writes,
+    Bench, Scale, SwarmSize, at_rest, bursts, collection, deltas, edges, failover, far, fleet, growth,
+    idle_edge, lists, machines, operations, report_progress, slow_links, small_images, swarm, swarms,
+    transfer, writes,
 };
 use benches::size::parse_size;
 use clap::{Parser, ValueEnum};
@@ -50,7 +51,11 @@ enum Section {
     Writes,
     /// Small images pushed to three nodes, compared with distribution and zot
     Images,
-    /// Bytes between three idle nodes (needs root)
+    /// 255 clients that push small images to three nodes at once
+    Burst,
+    /// More pushes at once than the links between three nodes carry (needs root)
+    FullLink,
+    /// Bytes and processor time of three idle nodes (needs root)
     Rest,
     /// Time without writes when the leader is killed or stopped, compared with etcd
     Failover,
@@ -159,6 +164,8 @@ async fn measure(section: Section, bench: &Bench) -> anyhow::Result<(Vec<Row>, V
     match section {
         Section::Writes => writes::measure(bench).await,
         Section::Images => small_images::measure(bench).await,
+        Section::Burst => bursts::measure(bench).await,
+        Section::FullLink => bursts::measure_link(bench).await,
         Section::Rest => at_rest::measure(bench).await,
         Section::Failover => failover::measure(bench).await,
         Section::Push => transfer::measure_push(bench).await,

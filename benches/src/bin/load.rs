@@ -17,8 +17,8 @@ use benches::report::{Outcome, Report};
 use benches::size::parse_size;
 use benches::workload::read::Reference;
 use benches::workload::{
-    AccessKey, BlobGet, BlobPush, DockerImage, EcrRequest, FillRepositories, FillTags, ImagePush, Operation,
-    Read, Upload, docker, fresh_base,
+    AccessKey, BlobGet, BlobPush, DockerImage, EcrRequest, FillRepositories, FillTags, ImagePull, ImagePush,
+    Operation, Read, Upload, docker, fresh_base,
 };
 use clap::{Parser, Subcommand};
 use hyper::Method;
@@ -97,6 +97,12 @@ enum Workload {
     ManifestGet(ManifestArgs),
     /// HEAD a manifest of 2 KiB
     ManifestHead(ManifestArgs),
+    /// Pull small images, each with a new connection and login: tag, index, manifest, config, one layer
+    ImagePull {
+        /// Number of different images, each in its own repository
+        #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+        images: u32,
+    },
     /// Push images: config, one layer, manifest
     ImagePush {
         /// Size of the layer
@@ -148,6 +154,7 @@ impl Workload {
             Self::Docker { .. } => "docker",
             Self::ManifestGet(_) => "manifest-get",
             Self::ManifestHead(_) => "manifest-head",
+            Self::ImagePull { .. } => "image-pull",
             Self::ImagePush { .. } => "image-push",
             Self::TagList { .. } => "tag-list",
             Self::Catalog { .. } => "catalog",
@@ -157,13 +164,8 @@ impl Workload {
         }
     }
 
-    async fn prepare(
-        &self,
-        connection: &mut Connection,
-        repository: &str,
-        url: &str,
-    ) -> anyhow::Result<Operation> {
-        let repository = repository.to_owned();
+    async fn prepare(&self, connection: &mut Connection, options: &Options) -> anyhow::Result<Operation> {
+        let (repository, url) = (options.repository.clone(), options.url.as_str());
         Ok(match self {
             Self::BlobGet { size, path, bytes_per_second } => {
                 let path = match path {
@@ -182,6 +184,9 @@ impl Workload {
             }
             Self::ManifestGet(manifest) => manifest.prepare(connection, &repository, Method::GET).await?,
             Self::ManifestHead(manifest) => manifest.prepare(connection, &repository, Method::HEAD).await?,
+            Self::ImagePull { images } => Operation::ImagePull(
+                ImagePull::prepare(connection, &repository, *images, options.user.clone()).await?,
+            ),
             Self::ImagePush { layer_size } => {
                 let layers = BlobSource::new((*layer_size).max(16));
                 Operation::ImagePush(ImagePush { repository, layers, base: fresh_base() })
@@ -240,11 +245,8 @@ async fn main() -> anyhow::Result<()> {
 async fn run(options: &Options) -> anyhow::Result<Report> {
     let target = login_for(options).await?;
     let mut connection = Connection::open(Arc::clone(&target)).await?;
-    let operation = options
-        .workload
-        .prepare(&mut connection, &options.repository, &options.url)
-        .await
-        .context("prepare the workload")?;
+    let operation =
+        options.workload.prepare(&mut connection, options).await.context("prepare the workload")?;
     drop(connection);
 
     let watch = options.pid.map(ResourceMonitor::begin);
@@ -265,7 +267,7 @@ async fn run(options: &Options) -> anyhow::Result<Report> {
 
 async fn login_for(options: &Options) -> anyhow::Result<Arc<Target>> {
     let purpose = match options.workload {
-        Workload::FillRepositories => Purpose::ManyRepositories,
+        Workload::FillRepositories | Workload::ImagePull { .. } => Purpose::ManyRepositories,
         _ => Purpose::Repository(options.repository.clone()),
     };
     let target = Target::with_ca_file(&options.url, options.ca_file.as_deref())?;

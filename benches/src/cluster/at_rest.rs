@@ -1,4 +1,4 @@
-//! Counts the bytes between three full nodes that have no clients.
+//! Measures the bytes and the processor time of three full nodes that have no clients.
 
 use std::time::Duration;
 
@@ -31,9 +31,11 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     cluster.wait_until_settled().await?;
     sleep(SETTLING_TIME).await;
     let sent = || interfaces.iter().map(|interface| Ok(interface.bytes()?.1)).sum::<anyhow::Result<u64>>();
-    let (before, start) = (sent()?, Instant::now());
+    let (before, cpu_before, start) = (sent()?, cluster.cpu_seconds(), Instant::now());
     sleep(Duration::from_secs(bench.scale.idle_seconds)).await;
     let gigabytes = (sent()? - before) as f64 / 1e9 * SECONDS_PER_DAY / start.elapsed().as_secs_f64();
     let note = format!("At rest: the Ethernet frames that the nodes send in {} s.", bench.scale.idle_seconds);
-    Ok((vec![Row::new("three idle nodes", "GB a day", gigabytes).target(Target::Max(1.0))], vec![note]))
+    let percent = (cluster.cpu_seconds() - cpu_before) * 100.0 / start.elapsed().as_secs_f64();
+    let row = |figure, value, most| Row::new("three idle nodes", figure, value).target(Target::Max(most));
+    Ok((vec![row("GB a day", gigabytes, 1.0), row("% of a core", percent, 2.5)], vec![note]))
 }

@@ -40,19 +40,19 @@ impl Client {
         Ok(format!("/v2/{REPOSITORY}/blobs/{}", BlobSource::new(size).blob(0).digest))
     }
 
-    /// Runs the `load` tool, which must lie beside this program.
+    /// Runs the `load` tool, which must lie beside this program. Returns its report.
     ///
     /// # Errors
     /// The output of the tool, if it fails.
-    pub async fn load(&self, user: Option<String>, arguments: &[&str]) -> anyhow::Result<()> {
+    pub async fn load(&self, user: Option<String>, arguments: &[&str]) -> anyhow::Result<serde_json::Value> {
         let load = std::env::current_exe()?.with_file_name("load");
         let (program, before) = self.place.command_prefix(&load.display().to_string());
         let mut command = std::process::Command::new(program);
-        command.args(before).args(["--url", &self.url, "--repository", REPOSITORY]).args(arguments);
+        command.args(before).args(["--json", "--url", &self.url, "--repository", REPOSITORY]).args(arguments);
         command.envs(user.map(|user| ("LOAD_USER", user)));
         let output = tokio::task::spawn_blocking(move || command.output()).await?.context("the load tool")?;
         ensure!(output.status.success(), "load: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(())
+        Ok(serde_json::from_slice(&output.stdout)?)
     }
 
     /// Starts to pull `path`. The process is killed when it is dropped.

@@ -4,6 +4,7 @@
 //! and operators do. A missed target is shown in the table, but is not an error.
 
 pub mod at_rest;
+pub mod bursts;
 pub mod clients;
 pub mod collection;
 mod competitors;

@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use tests::process::{Daemon, log_tail};
 
 use super::wait_for;
+use crate::process::cpu_seconds;
 
 pub fn is_installed(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
@@ -57,6 +58,11 @@ impl Process {
     /// Id of the process, while it runs.
     pub fn pid(&self) -> Option<u32> {
         self.daemon.as_ref().map(Daemon::pid)
+    }
+
+    /// Processor time since the start, in seconds.
+    pub fn cpu_seconds(&self) -> f64 {
+        self.pid().map_or(0.0, cpu_seconds)
     }
 
     /// Sends SIGKILL and waits for the end of the process.

@@ -81,6 +81,17 @@ impl Node {
         format!("http://127.0.0.1:{}", self.http)
     }
 
+    /// Returns the value of a metric without labels.
+    ///
+    /// # Errors
+    /// The node does not respond, or lacks the metric.
+    pub fn metric(&self, name: &str) -> anyhow::Result<f64> {
+        let arguments = ["-sf", "-u", &Cluster::user_and_password(), &format!("{}/metrics", self.url())];
+        let metrics = String::from_utf8(curl(&self.place, &arguments).output()?.stdout)?;
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        value.with_context(|| format!("no metric {name}"))
+    }
+
     /// Logs in and returns a target for requests to [`REPOSITORY`].
     ///
     /// # Errors
@@ -237,6 +248,11 @@ impl Cluster {
             }
         }
         bail!("{leader} leads, but this program did not start it")
+    }
+
+    /// Processor time of all nodes since their start, in seconds.
+    pub fn cpu_seconds(&self) -> f64 {
+        self.nodes.iter().map(|node| node.process.cpu_seconds()).sum()
     }
 
     /// Id of a node.

@@ -10,12 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::digest::{Algorithm, Digest};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::Bench;
 use super::etcd::EtcdCluster;
 use super::grpc::Etcd;
-use super::process::is_installed;
+use super::process::{Process, is_installed};
 use super::shoal::{Cluster, REPOSITORY};
 use super::table::{Row, Target, percentile};
 use crate::LoadError;
@@ -105,10 +105,16 @@ impl Writer {
 struct RunResult {
     per_second: f64,
     p99_ms: f64,
+    /// Processor time of the servers for one write, in microseconds.
+    cpu_us: f64,
 }
 
 /// Runs all writers in parallel, each as fast as its writes are acknowledged. The first second is not measured.
-async fn run(writers: Vec<Writer>, time: Duration) -> anyhow::Result<RunResult> {
+async fn run(
+    writers: Vec<Writer>,
+    time: Duration,
+    cpu_seconds: impl Fn() -> f64,
+) -> anyhow::Result<RunResult> {
     let begin = Instant::now() + WARM_UP;
     let end = begin + time;
     let mut tasks = JoinSet::new();
@@ -128,14 +134,19 @@ async fn run(writers: Vec<Writer>, time: Duration) -> anyhow::Result<RunResult> 
             Ok::<_, LoadError>(delays)
         });
     }
-    let mut delays = Vec::new();
+    sleep_until(begin).await;
+    let cpu_before = cpu_seconds();
+    sleep_until(end).await;
+    let (cpu, mut delays) = (cpu_seconds() - cpu_before, Vec::new());
     while let Some(done) = tasks.join_next().await {
         delays.extend(done??);
     }
-    Ok(RunResult { per_second: delays.len() as f64 / time.as_secs_f64(), p99_ms: percentile(&delays, 99.0) })
+    let (writes, p99_ms) = (delays.len() as f64, percentile(&delays, 99.0));
+    Ok(RunResult { per_second: writes / time.as_secs_f64(), p99_ms, cpu_us: cpu * 1e6 / writes })
 }
 
 struct ComparedClusters {
+    cluster: Cluster,
     targets: Vec<Arc<client::Target>>,
     leader: usize,
     manifests: Manifests,
@@ -169,7 +180,7 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
         bench.scale.rounds,
         bench.scale.seconds
     );
-    let peers = ComparedClusters { targets, leader, manifests, etcd };
+    let peers = ComparedClusters { cluster, targets, leader, manifests, etcd };
     let mut rows = Vec::new();
     for at_leader in [false, true] {
         for clients in CLIENTS {
@@ -189,7 +200,7 @@ impl ComparedClusters {
                 let node = if at_leader { self.leader } else { number % self.targets.len() };
                 writers.push(Writer::tag(&self.targets[node], number, &self.manifests).await?);
             }
-            ours.push(run(writers, time).await?);
+            ours.push(run(writers, time, || self.cluster.cpu_seconds()).await?);
             let Some((etcds, leader)) = &self.etcd else { continue };
             let mut writers = Vec::new();
             for number in 0..clients {
@@ -197,7 +208,7 @@ impl ComparedClusters {
                 let authority = &etcds.authorities[member];
                 writers.push(Writer::key(authority, number, self.manifests.size()).await?);
             }
-            theirs.push(run(writers, time).await?);
+            theirs.push(run(writers, time, || etcds.processes.iter().map(Process::cpu_seconds).sum()).await?);
         }
         let place = if at_leader { "at the leader" } else { "over three nodes" };
         let what = format!("writes, {clients} clients {place}");
@@ -207,6 +218,7 @@ impl ComparedClusters {
         };
         Ok(vec![
             row("per s", |run| run.per_second).target(Target::MinRatio(1.0)),
+            row("CPU µs each", |run| run.cpu_us).target(Target::MaxRatio(1.35)),
             row("p99 ms", |run| run.p99_ms).target(Target::MaxRatio(1.0)),
         ])
     }

@@ -8,6 +8,7 @@ pub mod blob_push;
 pub mod docker;
 pub mod ecr;
 pub mod fill;
+pub mod image_pull;
 pub mod image_push;
 pub mod read;
 
@@ -21,6 +22,7 @@ pub use blob_push::{BlobPush, Upload};
 pub use docker::DockerImage;
 pub use ecr::{AccessKey, EcrRequest};
 pub use fill::{FillImages, FillRepositories, FillTags};
+pub use image_pull::ImagePull;
 pub use image_push::ImagePush;
 pub use read::Read;
 
@@ -49,6 +51,7 @@ pub enum Operation {
     Docker(DockerImage),
     /// Reads a small document: a manifest, or a page of tags or repositories.
     Read(Read),
+    ImagePull(ImagePull),
     ImagePush(ImagePush),
     FillTags(FillTags),
     FillImages(FillImages),
@@ -73,6 +76,7 @@ impl Operation {
             Self::Ecr(operation) => operation.step(connection).await,
             Self::Docker(operation) => operation.step(connection).await,
             Self::Read(operation) => operation.step(connection).await,
+            Self::ImagePull(operation) => operation.step(number).await,
             Self::ImagePush(operation) => operation.step(connection, number).await,
             Self::FillTags(operation) => operation.step(connection, number).await,
             Self::FillImages(operation) => operation.step(connection, number).await,
