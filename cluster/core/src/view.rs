@@ -184,6 +184,12 @@ impl<V: View> View for StagedView<V> {
         let changes = between(&self.changes, from, to).map(|(key, value)| (key.as_slice(), value.as_deref()));
         scan_with_changes(changes, KeyOrder::Ascending, |visit| self.base.scan(from, to, visit), visit)
     }
+
+    fn scan_keys(&self, from: &[u8], to: &[u8], visit: &mut VisitKey<'_>) -> Result<(), V::Error> {
+        let changes = between(&self.changes, from, to).map(|(key, value)| (key.as_slice(), value.as_deref()));
+        let scan = |visit: &mut Visit<'_>| self.base.scan_keys(from, to, &mut |key| visit(key, &[]));
+        scan_with_changes(changes, KeyOrder::Ascending, scan, &mut |key, _| visit(key))
+    }
 }
 
 impl<V: View> ViewMut for StagedView<V> {

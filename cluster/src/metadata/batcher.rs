@@ -50,7 +50,7 @@ impl Batcher {
             let _ = stop.run_until_cancelled(self.run(&mut proposals, &mut writes)).await;
             drop(proposals);
             let completed = async { while writes.join_next().await.is_some() {} };
-            // By the end of this timeout, the proposals of other nodes have reached their deadlines.
+            // By the end of this timeout, every entry that was begun has its outcome, or counts as unknown.
             let _ = tokio::time::timeout(PROPOSE_TIMEOUT + Duration::from_millis(200), completed).await;
         });
         queue

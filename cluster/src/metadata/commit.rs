@@ -88,12 +88,8 @@ pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slo
 /// Refuses commands that some nodes do not support yet, since an entry with them would stop those nodes. Returns the
 /// other proposals. Their commands are checked again when they are applied.
 fn refuse_unsupported(group: &RaftContext, proposals: Vec<Proposal>) -> Vec<Proposal> {
-    let refusal = |command: &Command| {
-        if command.required_level() == format_level::OLDEST {
-            return None;
-        }
-        state::check_supported(&group.state.reader().ok()?, command).ok()?
-    };
+    let Some(level) = cluster_level(group) else { return proposals };
+    let refusal = |command: &Command| state::refuse_unsupported(command, level);
     let refuse_if_unsupported = |proposal: Proposal| match proposal.command.as_ref().and_then(refusal) {
         Some(response) => {
             let index = group.state.applied_index().unwrap_or(0);
@@ -103,6 +99,10 @@ fn refuse_unsupported(group: &RaftContext, proposals: Vec<Proposal>) -> Vec<Prop
         None => Some(proposal),
     };
     proposals.into_iter().filter_map(refuse_if_unsupported).collect()
+}
+
+fn cluster_level(group: &RaftContext) -> Option<u32> {
+    state::node::level(&group.state.reader().ok()?).ok()
 }
 
 /// Refuses proposals that other nodes sent, unless this node leads in the term that they expect. Their senders look for
@@ -158,8 +158,7 @@ async fn write_entry(
         Ok(time) => time,
         Err(error) => return all(error),
     };
-    let level = group.state.reader().ok().and_then(|view| state::node::level(&view).ok());
-    let level = level.unwrap_or(format_level::OLDEST);
+    let level = cluster_level(group).unwrap_or(format_level::OLDEST);
     let batch = Batch::encode_commands(time_ms, &commands(proposals), level);
     let encoded = EncodedBatch::with_command_ids(batch, command_ids(proposals));
     let mut apply_starts = group.state.apply_notifier.apply_starts();

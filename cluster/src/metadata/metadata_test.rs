@@ -129,6 +129,29 @@ async fn commands_share_an_entry_while_the_previous_one_is_written() {
 }
 
 #[tokio::test]
+async fn a_forwarded_command_waits_in_the_queue_as_long_as_one_of_the_leader() {
+    use super::message::{self, ReplyKind, RequestKind};
+    let dir = TempDir::new().unwrap();
+    let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
+    let batch =
+        cluster_core::command::Batch::encode_commands(0, &[&renew()], cluster_core::format_level::OLDEST);
+    let request = message::encode_request(RequestKind::Propose(proto::wire::raft::Propose {
+        batch,
+        ..Default::default()
+    }));
+    let mut reply = metadata.handle_request(Service::Metadata, NodeId::new(2).unwrap(), &request);
+    assert!((&mut reply).now_or_never().is_none(), "the command is queued");
+    // The node gets no processor time for a while.
+    tokio::time::pause();
+    tokio::time::advance(2 * propose::PROPOSE_TIMEOUT).await;
+    tokio::time::resume();
+    let Some(ReplyKind::Proposed(mut proposed)) = message::decode_reply(&reply.await) else {
+        panic!("refused")
+    };
+    message::result_from_wire(proposed.answers.remove(0)).unwrap();
+}
+
+#[tokio::test]
 async fn a_panic_of_raft_is_noticed() {
     let dir = TempDir::new().unwrap();
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();

@@ -23,7 +23,7 @@ const MAX_QUEUED_KIB: u32 = 64 << 10;
 pub(super) const PROPOSE_TIMEOUT: Duration = Duration::from_millis(1800);
 /// Longest time from the proposal to its result, if there was a leader in the last seconds. Clients and proxies wait
 /// longer.
-const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Metadata {
     /// Commits one command, applies it and returns its response.

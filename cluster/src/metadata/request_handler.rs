@@ -18,7 +18,7 @@ use super::leader::LeaderCallError;
 use super::low_disk::has_low_disk;
 use super::message::{self, ReplyKind, RequestKind};
 use super::propose::Committed;
-use super::propose::{MAX_COMMANDS, PROPOSE_TIMEOUT, ProposalSource};
+use super::propose::{LEADER_CHANGE_TIMEOUT, MAX_COMMANDS, PROPOSE_TIMEOUT, ProposalSource};
 use super::{Inner, ReadError, Unavailable, node_report, status};
 use crate::raft::transport::Member;
 use crate::storage::Storable as _;
@@ -85,7 +85,8 @@ async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result
     let ids = request.command_ids.iter().copied().chain(std::iter::repeat(0));
     let results = join_all(commands.into_iter().zip(ids).map(|(command, command_id)| {
         let source = ProposalSource::OtherNode { command_id, term: request.term };
-        inner.proposals.propose(command, source, PROPOSE_TIMEOUT)
+        // The sender stops waiting for the reply sooner, but then looks for the command in the log for this long.
+        inner.proposals.propose(command, source, LEADER_CHANGE_TIMEOUT)
     }));
     // These futures start and queue in order, so the commands of one sender keep their order. With tokio's cooperative
     // scheduling budget, the futures after about the 60th would start later and in reverse.

@@ -59,7 +59,7 @@ use crate::command::{AuthoredCommand, Batch, Command, ImageCommand, Response};
 use crate::format_level;
 use crate::key;
 use crate::record::LogTimeRecord;
-use crate::view::{View, ViewMut};
+use crate::view::ViewMut;
 
 /// Applies the batch of a new log entry at `index`, whose level follows from the present level of the cluster. For
 /// tests and benchmarks.
@@ -260,15 +260,8 @@ fn change_images<V: ViewMut>(
     }
 }
 
-/// Returns the refusal of a command that not all nodes support yet.
-pub fn check_supported<V: View>(view: &V, command: &Command) -> StateResult<Option<Response>, V> {
-    if command.required_level() == format_level::OLDEST {
-        return Ok(None);
-    }
-    Ok(refuse_unsupported(command, node::level(view)?))
-}
-
-fn refuse_unsupported(command: &Command, level: u32) -> Option<Response> {
+/// Returns the refusal of a command that a cluster of this level does not support yet.
+pub fn refuse_unsupported(command: &Command, level: u32) -> Option<Response> {
     let needed = command.required_level();
     (needed > level.max(format_level::OLDEST)).then_some(Response::NotSupportedYet { needed, level })
 }

@@ -196,6 +196,17 @@ pub(super) fn first_keys<V: View>(
     Ok(keys)
 }
 
+/// Counts the keys that begin with `prefix`, without reading their values. `None`: there are more than `limit`.
+pub(super) fn count_keys<V: View>(view: &V, prefix: &[u8], limit: u64) -> StateResult<Option<u64>, V> {
+    let mut count = 0;
+    view.scan_keys(prefix, &key::prefix_end(prefix), &mut |_| {
+        count += 1;
+        if count <= limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })
+    .map_err(StateError::View)?;
+    Ok((count <= limit).then_some(count))
+}
+
 /// Returns all items from the keys that begin with `prefix`.
 pub(super) fn all_rows<T, V: View>(
     view: &V,

@@ -70,7 +70,9 @@ pub use trash_relations::{
     deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_index_of, trashed_manifest,
     trashed_owner, trashed_whole,
 };
-pub use whole::{Extent, PulledImages, Whole, has_blob_on, manifests_above, owners, pulled_images, whole};
+pub use whole::{
+    Extent, PulledImages, Whole, blobs_below, has_blob_on, manifests_above, owners, pulled_images, whole,
+};
 
 pub(super) fn record_pulls<V: ViewMut>(
     view: &mut V,

@@ -5,7 +5,7 @@
 //! counted only when the bound would exceed the quota, so the bound never changes a decision. At the quota, each push
 //! of a new tag still counts all tags.
 
-use super::super::page::first_page;
+use super::super::page::count_keys;
 use super::super::records::StateResult;
 use super::super::{quota, tag};
 use super::lookup::state;
@@ -35,12 +35,10 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest, cluster_level: u32) ->
             return Ok(TagCheck::OverQuota);
         };
         if bound.is_none_or(|bound| bound > max_existing) {
-            let limit = usize::try_from(max_existing).unwrap_or(usize::MAX);
-            let existing = first_page(view, &key::tags_of_manifest(id, &put.digest), limit, |_| Ok(()))?;
-            if existing.more {
+            bound = count_keys(view, &key::tags_of_manifest(id, &put.digest), max_existing)?;
+            if bound.is_none() {
                 return Ok(TagCheck::OverQuota);
             }
-            bound = Some(existing.items.len() as u64);
         }
         bound = bound.map(|bound| bound + added).filter(|bound| *bound >= MIN_STORED_BOUND);
     }

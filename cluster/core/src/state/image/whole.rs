@@ -80,6 +80,24 @@ pub fn whole<V: View>(
     Ok(Ok(Whole { manifests, blobs: Vec::from_iter(blobs), missing: Vec::from_iter(missing) }))
 }
 
+/// Returns the blobs of `manifests` and of their entries, at every level. Reads each manifest once.
+pub fn blobs_below<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    mut manifests: Vec<Digest>,
+) -> StateResult<BTreeSet<Digest>, V> {
+    let (mut seen, mut blobs) = (BTreeSet::new(), BTreeSet::new());
+    while let Some(digest) = manifests.pop() {
+        if seen.insert(digest)
+            && let Some(record) = manifest_with_late_layers(view, id, &digest)?
+        {
+            blobs.extend(record.blobs);
+            manifests.extend(record.children);
+        }
+    }
+    Ok(blobs)
+}
+
 /// Whether an index is a list, or was one under a fallback tag until its last entry was deleted.
 pub(super) fn lists_referrers<V: View>(
     view: &V,
