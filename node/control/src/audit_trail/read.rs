@@ -61,6 +61,7 @@ struct Source {
 impl Trail {
     /// Blocks.
     pub(super) fn search(&self, request: &Request) -> Option<Answer> {
+        self.logs.iter().for_each(|log| log.flush());
         let files = request
             .copy_of
             .and_then(NodeId::new)

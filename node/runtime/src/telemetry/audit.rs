@@ -27,6 +27,8 @@ use crate::wall_clock::now_ms;
 const QUEUE_CAPACITY: usize = 16_384;
 /// Longest time until a written line is synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which lines collect after a write, so that requests need not wake the writer for each.
+const BATCH_TIME: Duration = Duration::from_millis(50);
 
 /// Lower limit of the file size at which a new file is started, in bytes.
 const MIN_FILE_SIZE: u64 = 64 << 10;
@@ -56,6 +58,8 @@ enum Task {
     Write(String),
     /// Replies whether the lines before it are on disk.
     Sync(SyncSender<bool>),
+    /// Replies when the lines before it can be read.
+    Flush(SyncSender<bool>),
 }
 
 #[derive(Debug, Default)]
@@ -98,11 +102,21 @@ impl AuditLog {
 
     /// Writes entries, and returns whether all of them are on disk. Blocks.
     pub fn record_durably(&self, entries: &[AuditEntry]) -> bool {
-        let (lost, (reply, synced)) = (self.counts().1, sync_channel(1));
+        let lost = self.counts().1;
         entries.iter().for_each(|entry| self.record(entry));
-        self.sender.as_ref().is_some_and(|sender| sender.send(Task::Sync(reply)).is_ok())
-            && synced.recv() == Ok(true)
-            && self.counts().1 == lost
+        self.ask_writer(Task::Sync) && self.counts().1 == lost
+    }
+
+    /// Waits until the queued entries are in the files. Blocks.
+    pub fn flush(&self) {
+        self.ask_writer(Task::Flush);
+    }
+
+    fn ask_writer(&self, task: fn(SyncSender<bool>) -> Task) -> bool {
+        let (reply, answer) = sync_channel(1);
+        let is_sent = self.sender.as_ref().is_some_and(|sender| sender.send(task(reply)).is_ok());
+        self.writer.iter().for_each(|writer| writer.thread().unpark());
+        is_sent && answer.recv() == Ok(true)
     }
 
     pub fn files(&self) -> LogFiles {
@@ -120,6 +134,7 @@ impl AuditLog {
     /// # Errors
     /// `InvalidInput` if `next` is no valid position; otherwise a file cannot be read.
     pub fn read(&self, since_ms: u64, next: Option<&str>) -> io::Result<AuditPage> {
+        self.flush();
         let (from, offset) = match next {
             Some(next) => parse_position(next).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?,
             None => (since_ms, 0),
@@ -209,18 +224,27 @@ impl LogWriter {
     fn run(mut self, lines: &Receiver<Task>, counts: &Counts) {
         let mut synced = Instant::now();
         loop {
-            match lines.recv_timeout(SYNC_INTERVAL) {
-                Ok(Task::Write(line)) => self.write_and_count(&line, counts),
-                Ok(Task::Sync(reply)) => {
-                    self.sync();
-                    _ = reply.send(self.is_synced);
-                }
-                Err(RecvTimeoutError::Timeout) => {}
+            let first = match lines.recv_timeout(SYNC_INTERVAL) {
                 Err(RecvTimeoutError::Disconnected) => break,
+                first => first.ok(),
+            };
+            let is_busy = first.is_some();
+            for task in first.into_iter().chain(lines.try_iter().take(QUEUE_CAPACITY)) {
+                match task {
+                    Task::Write(line) => self.write_and_count(&line, counts),
+                    Task::Flush(reply) => _ = reply.send(true),
+                    Task::Sync(reply) => {
+                        self.sync();
+                        _ = reply.send(self.is_synced);
+                    }
+                }
             }
             if !self.is_synced && synced.elapsed() >= SYNC_INTERVAL {
                 self.sync();
                 synced = Instant::now();
+            }
+            if is_busy {
+                std::thread::park_timeout(BATCH_TIME);
             }
         }
         self.sync();

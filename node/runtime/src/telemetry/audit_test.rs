@@ -74,6 +74,16 @@ fn what_is_noted_is_read_in_order_and_goes_on_after_a_torn_line() {
 }
 
 #[test]
+fn a_reader_gets_the_lines_that_still_wait_for_their_batch() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let audit = AuditLog::open(directory.path().to_owned(), 1 << 20).expect("opened");
+    for count in 1..20 {
+        audit.record(&entry(count));
+        assert_eq!(read_all(&audit, 0).len() as u64, count);
+    }
+}
+
+#[test]
 fn the_log_is_bounded_and_a_place_in_it_stays_good() {
     let directory = tempfile::tempdir().expect("a directory");
     let audit = AuditLog::open(directory.path().to_owned(), 0).expect("opened");
