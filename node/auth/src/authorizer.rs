@@ -3,7 +3,6 @@
 //! Collects the policies of the caller and of the resource, and the values that conditions can test;
 //! `cluster_core::access` makes the decision. It never waits, and between requests it only keeps parsed policies.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -280,26 +279,6 @@ impl Authorizer {
         permission: &Permission,
     ) -> StateResult<AccessResult, V> {
         self.check_access(view, identity, client, permission, |_| {})
-    }
-
-    /// Whether `permission` is allowed without any condition, and so at any time and on any connection.
-    pub fn always_allows<V: View>(
-        &self,
-        view: &V,
-        identity: &Identity,
-        permission: &Permission,
-    ) -> StateResult<bool, V> {
-        let Some(policies) = self.collect_policies(view, identity, permission.resource())? else {
-            return Ok(false);
-        };
-        let has_conditions = Cell::new(false);
-        let context = || {
-            has_conditions.set(true);
-            Context::default()
-        };
-        let is_allowed =
-            self.decide_with(identity, &policies, context, permission, |decision| decision.is_allowed());
-        Ok(is_allowed && !has_conditions.get() && identity.covers(permission))
     }
 
     /// Returns what to tell the caller after [`AccessResult::Denied`]. Decides again, so that allowed requests do not

@@ -62,7 +62,7 @@ pub struct Tokens {
     default_registry: RegistryId,
     pub clock: Arc<ClusterClock>,
     pub providers: Arc<ProviderCache>,
-    /// Signer and claims of the tokens that were verified last, by the token's digest.
+    /// Signer and claims of the tokens that were issued or verified last, by the token's digest.
     verified: Mutex<LruCache<Digest, (NodeId, Arc<Claims>)>>,
 }
 
@@ -98,7 +98,11 @@ impl Tokens {
         let claims = self.claims_for(identity, SERVICE, ACCESS_SECONDS, index)?;
         let (authorization, registry) =
             (identity.basis.token.map(robot::format_id), Some(registry.to_string()));
-        self.sign(&Claims { access, registry, robot, authorization, ..claims })
+        let claims = Claims { access, registry, robot, authorization, ..claims };
+        let token = self.sign(&claims)?;
+        // The client's next request usually comes here, and then needs no check of the signature.
+        self.verified.lock().put(cache_key(&token), (self.node, Arc::new(claims)));
+        Ok(token)
     }
 
     /// Returns the claims of a token that ends with `identity`, and after `seconds` at the latest.
@@ -226,7 +230,7 @@ impl Tokens {
         if token.len() > MAX_TOKEN_SIZE {
             return Err(AuthError::ForeignToken);
         }
-        let name = Digest::of(digest::Algorithm::Sha256, token.as_bytes());
+        let name = cache_key(token);
         let cached = self.verified.lock().get(&name).cloned();
         if let Some((signer, claims)) = cached {
             // The node that signed the token may have been removed since.
@@ -310,6 +314,10 @@ impl Tokens {
     pub fn now_s(&self) -> u64 {
         self.clock.now_ms() / 1000
     }
+}
+
+fn cache_key(token: &str) -> Digest {
+    Digest::of(digest::Algorithm::Sha256, token.as_bytes())
 }
 
 /// Returns the node that the token's header names. `None` also if the header has `crit`, which lists extensions that

@@ -1,19 +1,17 @@
-//! A node reuses its responses to repeated reads of a manifest. Every change must still show at the very next read.
+//! Every change shows at the very next read of a manifest, also at a node that is behind.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use serde_json::json;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::http::Client;
-use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
+use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user};
 use tests::raw::{Connection, HttpResponse};
 use tests::wait::{wait_for, wait_until};
-use tests::{Server, ServerOptions, clock};
+use tests::{Server, clock};
 
 const REPOSITORY: &str = "team/app";
 const MANIFEST: &str = "/v2/team/app/manifests/v1";
-const REUSED: &str = "shoal_manifest_reads_reused_total";
 
 fn shoal(node: &Server, line: &str) {
     command_output(node, DEFAULT_ACCOUNT, &line.split(' ').collect::<Vec<_>>());
@@ -27,17 +25,9 @@ fn puller(node: &Server) -> Client {
     Client::bearer(node.host(), &user.token(&["repository:team/app:pull"]))
 }
 
-fn read_until_reused(node: &Server, client: &Client) -> HttpResponse {
-    let before = node.metric(REUSED);
-    wait_for("a reused response", CLUSTER_TIMEOUT, || {
-        let response = client.get(MANIFEST).send();
-        if node.metric(REUSED) > before { Ok(response) } else { Err(response.text()) }
-    })
-}
-
 /// Returns the first read after `change`, while others go on. `node` is paused, so that it is behind at that read.
 fn read_after(node: &mut Server, client: &Client, change: impl FnOnce() + Send) -> HttpResponse {
-    read_until_reused(node, client);
+    client.get(MANIFEST).send_until_available().assert_status(200);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..4 {
@@ -103,28 +93,6 @@ fn a_read_that_a_follower_denies_after_catching_up_is_not_a_pull() {
 }
 
 #[test]
-fn a_response_is_not_reused_for_other_requests_under_a_condition_or_beyond_the_quota() {
-    let node = Server::start(ServerOptions { anonymous_pull: false, ..ServerOptions::default() });
-    let client = puller(&node);
-    let (first, reused) = (client.get(MANIFEST).send(), read_until_reused(&node, &client));
-    assert_eq!((&first.body, first.headers.len()), (&reused.body, reused.headers.len()));
-    node.anonymous().get(MANIFEST).send().assert_status(401);
-    client.head(MANIFEST).send().assert_bodyless(200);
-    client.get(MANIFEST).header("If-None-Match", "*").send().assert_status(304);
-
-    let condition = json!({"IpAddress": {"aws:SourceIp": "127.0.0.2/32"}});
-    let deny = json!({"Effect": "Deny", "Action": "ecr:*", "Resource": "*", "Condition": condition});
-    let policy = json!({"Version": "2012-10-17", "Statement": [deny]});
-    put_policy(&node, DEFAULT_ACCOUNT, "user/alice", "office", &policy.to_string());
-    (0..3).for_each(|_| _ = client.get(MANIFEST).send().assert_status(200));
-    client.from_address([127, 0, 0, 2]).get(MANIFEST).send().assert_status(403);
-
-    let root = Client::bearer(node.host(), &node.root().token(&["repository:team/app:pull"]));
-    shoal(&node, "quota set requests-per-second 3");
-    wait_until("the quota is used up", CLUSTER_TIMEOUT, || root.get(MANIFEST).send().status == 429);
-}
-
-#[test]
 fn a_token_expires_although_nothing_is_written() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("clock");
@@ -137,10 +105,7 @@ fn a_token_expires_although_nothing_is_written() {
         tests::content::sha256(&client.get(MANIFEST).send_until_available().body)
     );
     cluster.nodes[1].kill();
-    wait_until("a reused response", CLUSTER_TIMEOUT, || {
-        client.get(&target).send().assert_status(200);
-        cluster.nodes[0].metric(REUSED) > 0
-    });
+    client.get(&target).send().assert_status(200);
     clock::set(&file, "+3600");
     wait_until("the token has expired", CLUSTER_TIMEOUT, || client.get(&target).send().status == 401);
 }

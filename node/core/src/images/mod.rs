@@ -10,7 +10,6 @@ mod during_move;
 mod pull;
 mod read;
 mod referrers;
-mod repeat;
 pub mod served;
 pub mod signatures;
 
@@ -37,7 +36,6 @@ pub use self::pull::Purpose;
 pub(crate) use self::read::read;
 pub use self::read::{Read, ReadImage, read_here};
 pub use self::referrers::{ReferrerList, ReferrerQuery, referrers};
-pub(crate) use self::repeat::EarlierRead;
 use self::served::ServedImages;
 pub(crate) use upstream::Fetcher;
 

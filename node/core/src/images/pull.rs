@@ -96,10 +96,7 @@ pub(crate) struct Pull<'a> {
 
 impl Pull<'_> {
     /// Returns the gate's decision if the image does not pass. Requests a scan if the gate needs one.
-    pub(super) async fn violation(
-        &self,
-        digest: &Digest,
-    ) -> Result<Option<Arc<GateDecision>>, RegistryError> {
+    async fn violation(&self, digest: &Digest) -> Result<Option<Arc<GateDecision>>, RegistryError> {
         let Self { images, repository, purpose, .. } = *self;
         if purpose != Purpose::Scan
             && let Some(decision) = check_image(images.gates(), repository, digest).await?

@@ -96,8 +96,6 @@ pub struct RequestMetrics {
     pub response_bytes: Family<OperationLabels, Counter>,
     /// Size of the uploads and manifests received.
     pub request_bytes: Family<OperationLabels, Counter>,
-    /// Reads of a manifest that got the response of an earlier one.
-    pub repeated_reads: Counter,
     /// Rejected passwords and tokens.
     pub refused_logins: Counter,
     /// Requests to a mirror that were refused for lack of a login or a permission.
@@ -270,7 +268,6 @@ impl Metrics {
             duration: Family::new_with_constructor(duration_histogram),
             response_bytes: Family::default(),
             request_bytes: Family::default(),
-            repeated_reads: Counter::default(),
             refused_logins: Counter::default(),
             mirror_refusals: Counter::default(),
             sign_on: SignOnMetrics::default(),
@@ -302,8 +299,8 @@ impl Metrics {
             requests.request_bytes.clone(),
         );
         registry.register("logins_refused", "Rejected passwords and tokens", requests.refused_logins.clone());
-        let help = "Reads of a manifest that got the response of an earlier read by the same login";
-        registry.register("manifest_reads_reused", help, requests.repeated_reads.clone());
+        let help = "Always 0: responses are no longer reused. Kept for existing dashboards";
+        registry.register("manifest_reads_reused", help, Counter::<u64>::default());
         let help = "Pulls through a mirror that were denied, so that the client went to the other registry";
         registry.register("mirror_refusals", help, requests.mirror_refusals.clone());
         requests.sign_on.register(&mut registry);

@@ -3,7 +3,7 @@
 use ::upstream::Freshness;
 use auth::AuthMethod;
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cluster_core::command::Author;
 use cluster_core::command::ImageRefusal;
@@ -23,7 +23,7 @@ use store::{FoundManifest, ManifestPut, ManifestRefusal, PutSource, RegistryErro
 use super::error::{Code, OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::MAX_TAGS_PER_PUSH;
-use super::request::{OciRequest, OciState, host};
+use super::request::{OciRequest, host};
 use super::upstream::Forwarded;
 use super::{access, conditions, image_error, reply, upstream};
 use crate::images::{self, Answer, Deletion, ImageError, Pull, Purpose, Read, ReadImage};
@@ -89,7 +89,8 @@ pub(super) async fn read(
         return Ok(with_content_headers(StatusCode::NOT_MODIFIED.into_response(), &manifest, cache));
     }
     if read.needs_content {
-        count_sent(request.state, manifest.size);
+        let operation = OperationLabels { operation: "ReadManifest" };
+        request.state.metrics.response_bytes.get_or_create(&operation).inc_by(manifest.size);
     }
     let mut response = Response::new(if read.needs_content { Body::from(content) } else { Body::empty() });
     response.headers_mut().reserve(USUAL_HEADERS);
@@ -107,16 +108,10 @@ pub(super) async fn read(
     Ok(with_content_headers(response, &manifest, cache))
 }
 
-pub(super) fn count_sent(api: &OciState, bytes: u64) {
-    api.metrics.response_bytes.get_or_create(&OperationLabels { operation: "ReadManifest" }).inc_by(bytes);
-}
-
-pub(super) fn is_from_export(headers: &HeaderMap) -> bool {
-    headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT)
-}
-
-pub(super) fn purpose(request: &OciRequest<'_>) -> Purpose {
-    match (is_from_export(&request.parts.headers), request.is_head()) {
+fn purpose(request: &OciRequest<'_>) -> Purpose {
+    let is_from_export =
+        request.parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT);
+    match (is_from_export, request.is_head()) {
         _ if request.identity.auth_method == AuthMethod::Scanner => Purpose::Scan,
         _ if request.parts.headers.contains_key(STORED_ONLY_HEADER) => Purpose::Bundle,
         (false, false) => Purpose::Pull,

@@ -7,8 +7,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::Traffic;
 
 use super::error::OciResult;
-use super::request::{OciRequest, OciState};
-use crate::http::server::RequestContext;
+use super::request::OciRequest;
 
 /// Counts a response to a client, with the size in its `Content-Length`. Forwarded requests are counted by the node
 /// that the client called.
@@ -26,20 +25,11 @@ pub(super) fn count_response(
     let length =
         response.headers().get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
     let bytes = length.filter(|_| !request.is_head()).unwrap_or(0);
-    count(request.state, request.connection, repository, is_pull && !request.is_head(), bytes);
-}
-
-pub(super) fn count(
-    api: &OciState,
-    connection: &RequestContext,
-    repository: &RepositoryId,
-    is_pull: bool,
-    bytes: u64,
-) {
-    let is_near = is_private(connection.remote.ip());
+    let is_near = is_private(request.connection.remote.ip());
     let (near_bytes, far_bytes) = if is_near { (bytes, 0) } else { (0, bytes) };
-    let traffic = Traffic { requests: 1, pulls: is_pull.into(), near_bytes, far_bytes };
-    api.images.store().meter().record(Some(repository), traffic);
+    let traffic =
+        Traffic { requests: 1, pulls: (is_pull && !request.is_head()).into(), near_bytes, far_bytes };
+    request.state.images.store().meter().record(Some(repository), traffic);
 }
 
 /// Whether the address belongs to a private network (RFC 1918, 3927, 4193, 6598).

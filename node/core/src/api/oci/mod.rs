@@ -22,10 +22,8 @@ mod outbox;
 mod query;
 mod referrers;
 mod remote_upload;
-mod repeated_read;
 mod reply;
 mod request;
-mod response_cache;
 mod sign_in;
 mod tags;
 mod token;
@@ -35,7 +33,6 @@ mod upstream;
 mod upstream_layer;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::Router;
 use axum::body::Body;
@@ -54,7 +51,6 @@ use error::{Code, OciError, OciResult};
 use operation::Operation;
 use request::OciRequest;
 pub use request::OciState;
-pub use response_cache::RepeatedReads;
 
 use super::observe::record_user;
 
@@ -83,17 +79,7 @@ async fn token_endpoint(State(api): State<Arc<OciState>>, request: Request) -> R
 
 async fn api_endpoint(State(api): State<Arc<OciState>>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
-    if let Some(kept) = repeated_read::find(&api, &parts) {
-        let began = Instant::now();
-        if let Some(result) = kept.repeat(&api, &parts).await.transpose() {
-            return reply::respond_with(&api, &parts, "ReadManifest", result, began).await;
-        }
-    }
-    // Boxed, so that a repeated read does not copy its memory.
-    Box::pin(respond(&api, &parts, body)).await
-}
-
-async fn respond(api: &OciState, parts: &Parts, body: Body) -> Response {
+    let (api, parts) = (&*api, &parts);
     let target = parts.uri.path_and_query().map_or(0, |target| target.as_str().len());
     let operation = if target > MAX_TARGET {
         let error = OciError::new(Code::NameInvalid, "the request target is too long");
@@ -134,7 +120,6 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
     let result = match route.leader {
         Some(leader) => Box::pin(edge::forward(request, leader, route.body)).await,
         None => {
-            let pull = is_pull.then(|| operation.clone());
             let result = execute(request, operation, route.body).await;
             if let Err(error) = &result {
                 mirror::note_refusal(
@@ -143,12 +128,7 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
                     error,
                 );
             }
-            match (pull, edge::add_consistency_headers(request, route.consistency, result)) {
-                (Some(Operation::ReadManifest(name, reference)), Ok(response)) => {
-                    repeated_read::keep(request, &name, reference, response).await
-                }
-                (_, result) => result,
-            }
+            edge::add_consistency_headers(request, route.consistency, result)
         }
     };
     if result.is_err() {

@@ -1,19 +1,18 @@
 //! Helpers for responses.
 
 use std::fmt::Display;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use proto::digest::Digest;
-use tracing::level_filters::LevelFilter;
 
 use super::conditions;
 use super::error::OciResult;
 use super::query::target;
 use super::request::OciState;
-use crate::api::observe::{log_request, observe};
+use crate::api::observe::observe;
 
 /// Digest of the content in a response (OCI distribution-spec, "Pulling manifests").
 pub(super) const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
@@ -30,23 +29,6 @@ pub(super) async fn respond(
 ) -> Response {
     let work = async { with_common_headers(work.await.unwrap_or_else(IntoResponse::into_response)) };
     observe(&api.metrics, parts, operation, path, work).await
-}
-
-/// Like [`respond`], for a read that is done. Its span, which takes a tenth of such a read, is created only for a log line.
-pub(super) async fn respond_with(
-    api: &OciState,
-    parts: &Parts,
-    operation: &'static str,
-    result: OciResult,
-    began: Instant,
-) -> Response {
-    let is_logged = result.is_err() || LevelFilter::current() >= LevelFilter::DEBUG;
-    let response = with_common_headers(result.unwrap_or_else(IntoResponse::into_response));
-    api.metrics.record(operation, response.status(), began.elapsed());
-    if !is_logged {
-        return response;
-    }
-    Box::pin(log_request(parts, operation, parts.uri.path(), async { response })).await
 }
 
 pub(super) fn empty(status: StatusCode) -> Response {

@@ -19,7 +19,6 @@ use upstream::import_mark;
 
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
-use super::response_cache::RepeatedReads;
 use crate::api::observe::Refusal;
 use crate::forwarder::RequestForwarder;
 use crate::http::registry_host::{Hosts, request_host};
@@ -36,20 +35,8 @@ pub struct OciState {
     /// Host names under which clients reach the registry.
     pub hosts: Hosts,
     pub metrics: RequestMetrics,
-    pub repeated_reads: RepeatedReads,
     /// Forwards requests to nodes that have the upload or blob. `None` for requests that another node forwarded.
     pub forwarder: Option<RequestForwarder>,
-}
-
-impl OciState {
-    pub(super) fn actor(&self, identity: Identity, connection: &RequestContext) -> Actor {
-        Actor::new(
-            identity,
-            connection.into(),
-            self.authorizer.clone(),
-            self.images.store().metadata().clone(),
-        )
-    }
 }
 
 /// A request with its caller and registry.
@@ -98,7 +85,9 @@ impl<'a> OciRequest<'a> {
 
 impl OciRequest<'_> {
     pub(super) fn actor(&self) -> Actor {
-        self.state.actor(self.identity.clone(), self.connection)
+        let (authorizer, metadata) =
+            (self.state.authorizer.clone(), self.state.images.store().metadata().clone());
+        Actor::new(self.identity.clone(), self.connection.into(), authorizer, metadata)
     }
 
     /// Returns the author of the changes that this request makes.
