@@ -69,10 +69,6 @@ impl Disk {
 
     /// Renames a staged copy to the `generation` of the blob's record. Replaces an existing file of that generation.
     pub(crate) fn adopt(&self, staged: &BlobCopy, generation: UploadId) -> Result<BlobCopy, BlobError> {
-        self.volume.ensure_healthy()?;
-        if generation == staged.generation {
-            return Ok(*staged);
-        }
         let digest = staged.digest;
         let state = |generation| FileState::of(&open_regular(&self.layout.copy(&digest, generation))?);
         let before = state(staged.generation);

@@ -57,6 +57,25 @@ fn partial(test: &TestStore, copy: &BlobCopy) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn a_small_copy_is_checked_and_synced_like_a_fetched_one() {
+    let test = TestStore::new().await;
+    for size in [0, 10 * KIB] {
+        let blob = RemoteBlob::new(size);
+        let wrong = test.store.write_small(&blob.copy, vec![1; size.max(1)].into()).await;
+        assert!(matches!(wrong, Err(BlobError::WrongPiece)) && !test.path(&blob.copy).exists());
+        let mut syncs = Vec::new();
+        for _ in 0..2 {
+            let before = test.store.metrics().fsyncs.get();
+            test.store.write_small(&blob.copy, blob.leaf(0)).await.expect("stored");
+            syncs.push(test.store.metrics().fsyncs.get() - before);
+        }
+        assert!(syncs[0] >= 2 && syncs[1] == 0, "{syncs:?}");
+        assert_eq!(test.read(&blob.copy).await.expect("read"), blob.content);
+    }
+    assert!(test.names("uploads").is_empty());
+}
+
+#[tokio::test]
 async fn the_first_read_of_a_received_copy_compares_fast_checksums() {
     let (test, blob) = (TestStore::new().await, RemoteBlob::new(1500 * KIB));
     // Two leaves come ahead, the others after the piece list.

@@ -41,7 +41,7 @@ pub use proto::blob::{BlobCopy, LEAF_SIZE};
 pub use reader::Reader;
 pub use scrub::Scrub;
 pub use store::{BlobStore, Settings};
-pub use upload::{OpenUpload, Tail, Upload, UploadOwner};
+pub use upload::{ClosedUpload, OpenUpload, Tail, Upload, UploadOwner};
 pub use verification_cache::VERIFY_BLOCK_SIZE;
 pub use volume::VolumeSpace;
 

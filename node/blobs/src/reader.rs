@@ -14,13 +14,15 @@ use rustix::io::Errno;
 use crate::checksums::checksum;
 use crate::disk::Disk;
 use crate::error::BlobError;
-use crate::file::{open_regular, read_cached, read_list, read_whole};
+use crate::file::{open_cached_path, open_regular, read_cached, read_list, read_whole};
 use crate::pieces::{self, LEAF_SIZE, PieceHasher, PieceList};
 use crate::quarantine::WRONG_CONTENT;
 use crate::verification_cache::{FileState, LeafChecksums, VERIFY_BLOCK_SIZE, VerifiedCopy};
 
 /// Number of blocks that are checked ahead of the block being sent. Checking a block takes longer than sending it.
 const BLOCKS_AHEAD: usize = 2;
+/// Checking a blob of up to this many bytes takes less time than passing it to another thread.
+const MAX_INLINE_SIZE: u64 = 32 << 10;
 
 /// An open copy. It keeps working after the copy's file is removed.
 #[derive(Clone)]
@@ -95,7 +97,7 @@ impl Reader {
         &self,
         range: Range<u64>,
     ) -> impl Future<Output = Result<Range<u64>, BlobError>> + Send + use<> {
-        let check = (!self.is_fresh(range.clone())).then(|| {
+        let check = (!self.is_fresh(range.clone()) && self.verify_inline().is_none()).then(|| {
             let (reader, range) = (self.clone(), range.clone());
             self.disk.blocking(move || reader.verify_stale_blocks(range))
         });
@@ -105,6 +107,20 @@ impl Reader {
             }
             Ok(range)
         }
+    }
+
+    /// Returns the checked bytes of a small blob in the page cache. `None` also if they are wrong.
+    fn verify_inline(&self) -> Option<Vec<u8>> {
+        let size = Some(self.size()).filter(|size| *size <= MAX_INLINE_SIZE)?;
+        let (before, now) = (FileState::of(&self.file).ok()?, self.disk.clock.now());
+        let content =
+            read_cached(&self.file, 0, to_usize(size)).filter(|read| self.verified.list.matches(0, read))?;
+        let mut checksums = LeafChecksums::default();
+        checksums[0] = checksum(&content);
+        self.disk.volume.metrics.hashed_bytes.add(size);
+        self.disk.volume.metrics.verified_bytes.add(size);
+        self.verified.record_check(before, FileState::of(&self.file).ok()?, 0, checksums, now);
+        Some(content)
     }
 
     fn verify_stale_blocks(&self, range: Range<u64>) -> Result<(), BlobError> {
@@ -128,10 +144,12 @@ impl Reader {
         let block = to_usize(offset / VERIFY_BLOCK_SIZE);
         let end = block_range(block, self.size()).end.min(offset.saturating_add(max_len as u64));
         // Passing a read to another thread takes longer than copying the bytes from the page cache.
-        let cached =
-            self.is_fresh(offset..end).then(|| read_cached(&self.file, offset, to_usize(end - offset)));
-        let bytes = match cached.flatten() {
-            Some(bytes) => bytes.into(),
+        let cached = match self.is_fresh(offset..end) {
+            true => read_cached(&self.file, offset, to_usize(end - offset)).map(Bytes::from),
+            false => self.verify_inline().map(|all| Bytes::from(all).slice(to_usize(offset)..to_usize(end))),
+        };
+        let bytes = match cached {
+            Some(bytes) => bytes,
             None => {
                 let reader = self.clone();
                 self.disk.blocking(move || reader.read_in_block(block, offset..end)).await?
@@ -215,18 +233,36 @@ impl Disk {
     /// Like [`Disk::open_copy`], but returns `None` for a missing file and does not report it as damage.
     pub(crate) fn open_if_exists(self: Arc<Self>, copy: BlobCopy) -> Result<Option<Reader>, BlobError> {
         let Some((file, state)) = self.open_file(&copy)? else { return Ok(None) };
-        let key = (copy.digest, copy.generation);
-        let cached = self.verification_cache.get(&key);
-        let verified = match cached.filter(|cached| cached.list.is_of(copy.size, copy.pieces_root)) {
+        let verified = match self.known_list(&copy, state) {
             Some(verified) => verified,
-            None => {
-                let list = self.load_list(&copy, &file, state.inode)?;
-                let verified = Arc::new(VerifiedCopy::new(list, state));
-                self.verification_cache.insert(key, &verified);
-                verified
-            }
+            None => self.remember_list(&copy, self.load_list(&copy, &file, state.inode)?, state),
         };
         Ok(Some(Reader { disk: self, copy, inode: state.inode, file: Arc::new(file), verified }))
+    }
+
+    /// Opens a copy without waiting for the disk. `None`: only [`Disk::open_if_exists`] can tell.
+    pub(crate) fn open_at_once(self: &Arc<Self>, copy: BlobCopy) -> Option<Reader> {
+        let file = open_cached_path(&self.layout.copy(&copy.digest, copy.generation))?;
+        let found = file.metadata().ok().filter(|found| found.is_file() && found.len() == copy.size)?;
+        let state = FileState::from(&found);
+        let verified = self.known_list(&copy, state)?;
+        Some(Reader { disk: Arc::clone(self), copy, inode: state.inode, file: Arc::new(file), verified })
+    }
+
+    /// Returns the piece list of a copy if that needs no file: it is cached, or the blob is too small to have one.
+    fn known_list(&self, copy: &BlobCopy, state: FileState) -> Option<Arc<VerifiedCopy>> {
+        let cached = self.verification_cache.get(&(copy.digest, copy.generation));
+        cached.filter(|cached| cached.list.is_of(copy.size, copy.pieces_root)).or_else(|| {
+            let list =
+                (!pieces::has_list(copy.size)).then(|| PieceList::prove(copy.size, copy.pieces_root, &[]));
+            Some(self.remember_list(copy, list??, state))
+        })
+    }
+
+    fn remember_list(&self, copy: &BlobCopy, list: PieceList, state: FileState) -> Arc<VerifiedCopy> {
+        let verified = Arc::new(VerifiedCopy::new(list, state));
+        self.verification_cache.insert((copy.digest, copy.generation), &verified);
+        verified
     }
 
     /// Opens the file of a copy and checks its length; `None` if there is no file.

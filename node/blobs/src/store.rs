@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use proto::blob::BlobCopy;
 use proto::digest::{Algorithm, Digest};
 use proto::disk_usage::DiskUsage;
@@ -156,6 +157,15 @@ impl BlobStore {
         }
     }
 
+    /// Checks and stores a whole copy of at most one leaf, unless this node has it. Durable when it returns.
+    ///
+    /// # Errors
+    /// As [`IncomingCopy::put_leaf`] and [`IncomingCopy::finish`], but without a wait for evictions.
+    pub async fn write_small(&self, copy: &BlobCopy, content: Bytes) -> Result<(), BlobError> {
+        let (copies, copy) = (Arc::clone(&self.incoming), *copy);
+        self.disk.blocking(move || incoming::write_whole(copies, copy, &content)).await
+    }
+
     /// Starts a speculative copy: it stores bytes of another node's upload before their digest is known.
     /// [`BlobStore::receive`] of the finished upload then uses these bytes. The file is removed after 10 minutes
     /// without use, or at the next start.
@@ -185,12 +195,14 @@ impl BlobStore {
     /// [`BlobError::Missing`] if the staged copy does not exist any more; [`BlobError::VolumeFailed`]. Dropping the
     /// future is safe.
     pub async fn adopt(&self, staged: &BlobCopy, record_generation: UploadId) -> Result<BlobCopy, BlobError> {
+        self.disk.volume.ensure_healthy()?;
+        if record_generation == staged.generation {
+            return Ok(*staged);
+        }
         let (disk, incoming, staged) = (Arc::clone(&self.disk), Arc::clone(&self.incoming), *staged);
         let adopt = move || {
             let adopted = disk.adopt(&staged, record_generation)?;
-            if record_generation != staged.generation {
-                incoming.supersede(&(staged.digest, record_generation));
-            }
+            incoming.supersede(&(staged.digest, record_generation));
             Ok(adopted)
         };
         self.disk.blocking(adopt).await
@@ -202,6 +214,9 @@ impl BlobStore {
     /// [`BlobError::Missing`], or [`BlobError::Damaged`] after the copy was quarantined. Read another copy. Both errors
     /// mark the digest as damaged.
     pub async fn open_copy(&self, copy: &BlobCopy) -> Result<Reader, BlobError> {
+        if let Some(reader) = self.disk.open_at_once(*copy) {
+            return Ok(reader);
+        }
         let (disk, copy) = (Arc::clone(&self.disk), *copy);
         self.disk.blocking(move || disk.open_copy(copy)).await
     }
@@ -280,6 +295,9 @@ impl BlobStore {
     /// # Errors
     /// [`BlobError::Damaged`] after the copy was quarantined, which also marks the digest as damaged.
     pub async fn open_cached(&self, copy: &BlobCopy) -> Result<Option<Reader>, BlobError> {
+        if let Some(reader) = self.disk.open_at_once(*copy) {
+            return Ok(Some(reader));
+        }
         let (disk, copy) = (Arc::clone(&self.disk), *copy);
         let open = move || disk.open_if_exists(copy);
         self.disk.blocking(open).await

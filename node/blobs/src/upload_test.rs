@@ -221,6 +221,18 @@ async fn an_abandoned_upload_makes_room_for_a_new_one() {
 }
 
 #[tokio::test]
+async fn a_closed_upload_is_not_abandoned_and_opens_again_if_its_request_ends() {
+    let (test, hour) = (TestStore::new().await, Duration::from_secs(3600));
+    let upload = test.start().await;
+    upload.append(None, None, body(b"x", 1)).await.expect("the append succeeds");
+    let closed = upload.close().await.expect("closed");
+    test.store.disk().clock.skip(2 * hour);
+    assert_eq!(test.store.expire_uploads(hour), 0);
+    drop(closed);
+    upload.finish(sha256(b"x")).await.expect("the bytes were kept");
+}
+
+#[tokio::test]
 async fn uploads_that_were_abandoned_at_once_make_room_soon() {
     let test = TestStore::new().await;
     for _ in 0..4 {

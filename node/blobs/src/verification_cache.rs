@@ -4,7 +4,7 @@
 //! A leaf is hashed with BLAKE3 when it arrives, or at its first check. While the file's time stamps stay the same,
 //! later checks only have to find damage by faulty hardware. So they compare a checksum that is several times faster.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::num::NonZeroUsize;
@@ -51,16 +51,21 @@ pub(crate) struct FileState {
     changed: (i64, i64),
 }
 
-impl FileState {
-    pub(crate) fn of(file: &File) -> io::Result<Self> {
-        let found = file.metadata()?;
-        Ok(Self {
+impl From<&Metadata> for FileState {
+    fn from(found: &Metadata) -> Self {
+        Self {
             device: found.dev(),
             inode: found.ino(),
             size: found.size(),
             modified: (found.mtime(), found.mtime_nsec()),
             changed: (found.ctime(), found.ctime_nsec()),
-        })
+        }
+    }
+}
+
+impl FileState {
+    pub(crate) fn of(file: &File) -> io::Result<Self> {
+        Ok(Self::from(&file.metadata()?))
     }
 
     /// Whether the last change is so old that another one would get a new time stamp.

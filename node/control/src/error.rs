@@ -186,6 +186,9 @@ impl From<RegistryError> for Error {
                     "neither a node nor a bucket sends a blob that this needs: `shoal status` shows why",
                 )
             }
+            RegistryError::TooFewCopies { .. } => {
+                Self::Unavailable("too few nodes can store a copy of a layer: `shoal status` shows why")
+            }
             error => {
                 tracing::warn!(reason = %error_chain(&error), "request failed");
                 Self::Unavailable("the change may not have been committed: is a majority of the voters up?")

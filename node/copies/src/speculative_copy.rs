@@ -19,7 +19,8 @@ use proto::wire::peer::Ahead;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::service::{Candidates, CopyService};
+use crate::copy_requests::Candidates;
+use crate::service::CopyService;
 
 /// Version of the messages that this release sends and accepts.
 const VERSION: u32 = 1;

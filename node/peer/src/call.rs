@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use proto::identity::PeerAddress;
-use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
@@ -123,14 +122,9 @@ async fn send_and_receive(
     limits: &ProtocolLimits,
     message: &[u8],
 ) -> Result<Vec<u8>, CallError> {
-    let send = async {
-        if is_reused {
-            stream.write_u8(NEXT_CALL).await?;
-        }
-        frame::write(stream, message).await
-    };
+    let before: &[u8] = if is_reused { &[NEXT_CALL] } else { &[] };
     // Write errors are ignored: a peer that refuses stops reading first, and its reason is more useful.
-    let _ = send.await;
+    let _ = frame::write_between(stream, before, message, &[]).await;
     let length = frame::read_length(stream, protocol.frame_limit()).await?;
     let _budget = limits.responses.take(length).await;
     Ok(frame::read_body(stream, length).await?)

@@ -7,10 +7,8 @@ use std::io;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Bytes of the length prefix.
-const PREFIX_SIZE: usize = 4;
 /// Messages up to this length, in bytes, are copied behind their prefix and sent in one write.
-const SINGLE_WRITE_SIZE: usize = 4096;
+const SINGLE_WRITE_SIZE: usize = 64 << 10;
 /// Initial capacity of a message's buffer, in bytes.
 const INITIAL_CAPACITY: usize = 16 * 1024;
 /// Lengths from here on are reasons for a refusal.
@@ -50,16 +48,27 @@ pub enum FrameError {
 
 /// Sends one message and flushes. If the future is dropped early, the stream cannot be used any more.
 pub async fn write<W: AsyncWrite + Unpin>(stream: &mut W, message: &[u8]) -> io::Result<()> {
+    write_between(stream, &[], message, &[]).await
+}
+
+/// Like [`write()`], with bytes before and after the frame. Written by themselves, they could take a packet each.
+pub(crate) async fn write_between<W>(
+    stream: &mut W,
+    before: &[u8],
+    message: &[u8],
+    after: &[u8],
+) -> io::Result<()>
+where
+    W: AsyncWrite + Unpin,
+{
     let length = u32::try_from(message.len()).ok().filter(|length| *length < FIRST_REFUSAL);
     let prefix = length.ok_or(io::ErrorKind::InvalidInput)?.to_be_bytes();
     if message.len() <= SINGLE_WRITE_SIZE {
-        let mut frame = Vec::with_capacity(PREFIX_SIZE + message.len());
-        frame.extend_from_slice(&prefix);
-        frame.extend_from_slice(message);
-        stream.write_all(&frame).await?;
+        stream.write_all(&[before, &prefix, message, after].concat()).await?;
     } else {
-        stream.write_all(&prefix).await?;
-        stream.write_all(message).await?;
+        for part in [&[before, &prefix].concat(), message, after] {
+            stream.write_all(part).await?;
+        }
     }
     stream.flush().await
 }

@@ -109,7 +109,7 @@ proptest! {
     fn any_bytes_are_a_message_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..64), limit in 0usize..64) {
         if let Ok(message) = block_on(read(&mut &bytes[..], limit)) {
             prop_assert!(message.len() <= limit);
-            prop_assert_eq!(&message[..], &bytes[PREFIX_SIZE..PREFIX_SIZE + message.len()]);
+            prop_assert_eq!(&message[..], &bytes[4..4 + message.len()]);
         }
     }
 

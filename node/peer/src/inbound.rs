@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use proto::identity::PeerKey;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -186,8 +186,15 @@ impl Inbound {
         };
         let fits = |message: &Vec<u8>| message.len() <= protocol.frame_limit();
         let response = response.and_then(|message| Some(message).filter(fits).ok_or(Refusal::TooLarge));
+        // Streams that only wait for a next call must leave room for new calls. Those of Raft are few: the leader's.
+        let has_room =
+            protocol == Protocol::Raft || self.streams.available_permits() >= self.shared.limits.streams / 2;
+        // After a refusal, the stream may still contain the request.
+        let may_reuse = protocol.reuses_streams() && response.is_ok() && has_room;
+        let offer = may_reuse.then(|| limits.of(protocol).offers.try_acquire().ok()).flatten();
+        let after: &[u8] = if offer.is_some() { &[NEXT_CALL] } else { &[] };
         let sent = match &response {
-            Ok(message) => frame::write(stream, message).await,
+            Ok(message) => frame::write_between(stream, &[], message, after).await,
             Err(refusal) => {
                 self.shared.metrics.protocol(protocol).refused_total.add(1);
                 frame::refuse(stream, *refusal).await
@@ -196,38 +203,25 @@ impl Inbound {
         if let Err(error) = &sent {
             tracing::debug!(protocol = protocol.name(), %error, "cannot send a response to a peer");
         }
-        // After a refusal, the stream may still contain the request.
-        let may_reuse = protocol.reuses_streams() && response.is_ok() && sent.is_ok();
         drop(response);
         stream.release_protocol_slot();
-        // Streams that only wait for a next call must leave room for new calls. Those of Raft are few: the leader's.
-        let has_room =
-            protocol == Protocol::Raft || self.streams.available_permits() >= self.shared.limits.streams / 2;
-        if may_reuse
-            && has_room
-            && let Ok(_offer) = limits.of(protocol).offers.try_acquire()
-        {
+        if offer.is_some() && sent.is_ok() {
             return self.wait_for_next_call(stream).await;
         }
         let _ = timeout(CLOSE_TIMEOUT, wait_for_close(stream)).await;
         false
     }
 
-    /// Offers the stream for another call. Returns whether one follows. The idle timeout of the stream limits the wait.
+    /// Returns whether another call follows on an offered stream. The idle timeout of the stream limits the wait.
     async fn wait_for_next_call(&self, stream: &mut ByteStream) -> bool {
         let close_at = Instant::now() + CLOSE_TIMEOUT;
-        let offer = async {
-            stream.write_u8(NEXT_CALL).await?;
-            stream.flush().await?;
-            stream.read_u8().await
-        };
         let shutdown = async {
             self.shared.closing.cancelled().await;
             sleep_until(close_at).await;
         };
         tokio::select! {
             biased;
-            next = offer => matches!(next, Ok(NEXT_CALL)),
+            next = stream.read_u8() => matches!(next, Ok(NEXT_CALL)),
             () = shutdown => false,
         }
     }

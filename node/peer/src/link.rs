@@ -59,6 +59,11 @@ impl Link {
         }
     }
 
+    /// Whether bytes of blobs have moved within `time`.
+    pub(crate) fn has_moved_within(&self, time: Duration) -> bool {
+        self.transfer.lock().is_some_and(|(_, last)| last.elapsed() < time)
+    }
+
     /// Whether a long transfer is running.
     pub(crate) fn is_busy(&self) -> bool {
         self.transfer

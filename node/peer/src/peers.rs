@@ -121,6 +121,11 @@ impl Peers {
         }
     }
 
+    /// Whether bytes of blobs have moved to or from a member within `time`.
+    pub fn has_moved_blobs_within(&self, peer: PeerKey, time: Duration) -> bool {
+        self.0.shared.link(peer).has_moved_within(time)
+    }
+
     /// Like [`Peers::open`], for a short exchange that must not wait behind the blobs on a link to an edge.
     pub async fn open_urgent(
         &self,

@@ -79,6 +79,8 @@ pub enum Protocol {
     Report,
     /// Asks a full node to download a blob from the cluster's bucket, or to test a bucket.
     Bucket,
+    /// Asks whether the bytes of a requested copy still arrive.
+    CopyProgress,
 }
 
 const KIB: usize = 1024;
@@ -102,7 +104,7 @@ const fn streams(name: &'static str, max_concurrent: usize) -> Properties {
 
 impl Protocol {
     /// All protocols, in the order of their declaration.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Raft,
         Self::Metadata,
         Self::EdgeLog,
@@ -121,6 +123,7 @@ impl Protocol {
         Self::Certificate,
         Self::Report,
         Self::Bucket,
+        Self::CopyProgress,
     ];
 
     const fn properties(self) -> Properties {
@@ -149,6 +152,7 @@ impl Protocol {
             // Contains the reports of some hundred edges.
             Self::Report => calls("/shoal/report/1", 4 * MIB, 8),
             Self::Bucket => calls("/shoal/bucket/1", 16 * KIB, 64),
+            Self::CopyProgress => calls("/shoal/copy-progress/1", KIB, 64),
         }
     }
 
@@ -169,7 +173,7 @@ impl Protocol {
 
     /// Whether a stream may carry several calls in turn. This pays only for frequent calls.
     pub(crate) fn reuses_streams(self) -> bool {
-        matches!(self, Self::Raft | Self::Metadata | Self::EdgeLog)
+        matches!(self, Self::Raft | Self::Metadata | Self::EdgeLog | Self::Copy | Self::CopyProgress)
     }
 
     pub fn callers(self) -> Callers {

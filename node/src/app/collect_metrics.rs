@@ -25,6 +25,7 @@ use runtime::cluster_clock::ClusterClock;
 use runtime::telemetry::audit::AuditLog;
 use runtime::telemetry::metrics::ObservableMetric;
 use runtime::telemetry::open_files;
+use store::Store;
 use store::outbox::Outbox;
 use store::prefetch::PinnedBlobsCache;
 use store::recall::Recalls;
@@ -88,6 +89,7 @@ pub(super) fn metrics_reader(
             clock_metrics(&jobs.clock),
             certificate_metrics(jobs.certificate.as_deref()),
             blob_metrics(&blobs),
+            push_metrics(upstreams.store()),
             cache_metrics(&blobs),
             scrub_metrics(&blobs, &jobs.scrub),
             raft_metrics(&metadata, &facts),
@@ -311,6 +313,28 @@ fn blob_metrics(blobs: &BlobStore) -> Vec<ObservableMetric> {
             "blob_pieces_refused",
             "Pieces from other nodes that did not match the blob",
             disk.pieces_refused.get(),
+        ),
+    ]
+}
+
+fn push_metrics(store: &Store) -> Vec<ObservableMetric> {
+    let (queues, slow) = (store.upload_queues(), store.copies().pushes.slow_copies());
+    vec![
+        gauge(
+            "uploads_finishing",
+            "Uploads that are being synced, copied and committed",
+            queues.finishing() as u64,
+        ),
+        gauge("uploads_waiting", "Complete uploads that wait for their turn", queues.waiting() as u64),
+        counter(
+            "uploads_throttled",
+            "Uploads that got 429 because too many were waiting",
+            queues.refused_total(),
+        ),
+        gauge(
+            "push_copies_slow",
+            "Copies for pushes that this node has been fetching for over a second",
+            slow as u64,
         ),
     ]
 }

@@ -197,7 +197,6 @@ impl Node {
                 access_settings: access_settings.clone(),
                 hosts: config.hosts.clone(),
                 metrics: metrics.requests.clone(),
-                repeated_reads: oci::RepeatedReads::default(),
                 forwarder,
             });
             oci::router(api.clone()).merge(ecr::router(api, signed.clone()))
@@ -278,7 +277,7 @@ impl Node {
             blobs.clone(),
             certificate.as_ref().and_then(|own| own.of_files().cloned()),
         ));
-        runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
+        runner.start(Janitor::new(node, store));
         runner.start(CacheEviction::new(node, store, config.cache_size, pins.clone()));
         runner.start(Prefetch::new(node, images.clone(), pins, rollouts));
         runner.start(UpstreamPrefetch::new(upstreams.clone()));
@@ -338,7 +337,7 @@ impl Node {
         let tls =
             self.certificate.as_ref().map(|certificate| certificate.served.server_config()).transpose()?;
         let proxies = config.trusted_proxies.clone();
-        let drained = server::serve(
+        let serving = server::serve(
             listener,
             tls,
             self.router,
@@ -346,8 +345,9 @@ impl Node {
             connections,
             stop.clone(),
             config.stop_timeout,
-        )
-        .await;
+        );
+        // As a task, because the main thread would have to wake a worker for each connection, and be woken by one.
+        let drained = tokio::spawn(serving).await?;
         stop.cancel();
         tasks.close();
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await.is_err() {

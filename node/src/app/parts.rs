@@ -107,6 +107,8 @@ impl NodeParts {
                 holders.server.bandwidth_limits().clone(),
             )
             .with_producer(BucketProducer::new(holders)),
+            pushes: Arc::default(),
+            deadlines: Arc::default(),
             incarnation: *incarnation,
         }
     }

@@ -44,6 +44,9 @@ pub enum RegistryError {
     OverQuota(ExceededQuota),
     #[error("too many requests per second: {0}")]
     TooManyRequests(ExceededQuota),
+    /// The upload stays open, so that the client can repeat its last request.
+    #[error("too many uploads are waiting to be stored: try again in a few seconds")]
+    Overloaded,
     /// The upload took so long that its bytes may be deleted. The client must push again.
     #[error("the staged upload has expired")]
     StagingExpired,

@@ -2,15 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use blobs::{BlobCopy, BlobError, Upload};
+use blobs::{BlobCopy, BlobError, ClosedUpload, Upload};
 use cluster::ProposeError;
 use cluster_core::command::image::{ImageCommand, ImageRefusal, PushRules};
-use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Receipt, Response};
-use cluster_core::durability::{COPIES_AT_PUSH, CopyCount};
+use cluster_core::command::{Author, Command, CommitBlob, Response};
+use cluster_core::durability::COPIES_AT_PUSH;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Copies, NodeState};
 use cluster_core::state;
-use cluster_core::state::copies::{count_copies, has_too_few};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use macros::boxed;
@@ -25,6 +23,7 @@ use crate::creation::{creation_error, propose_push};
 use crate::error::{RegistryError, Result};
 use crate::pull::find_blob;
 use crate::quota::{ExceededQuota, exceeded_quota};
+use crate::safety::confirm_adopted;
 
 /// Maximum time from staging a copy to its commit, in milliseconds of log time.
 pub const STAGING_MS: u64 = state::blob::STAGING_MS;
@@ -81,10 +80,11 @@ pub async fn finish_upload(
     rules: PushRules,
     by: &Author,
 ) -> Result<()> {
-    finish_upload_by(store, repository, upload, digest, rules, &|commit| {
-        propose_commit(store, commit, rules, by).boxed()
-    })
-    .await
+    let closed = close_upload(store, repository, upload).await?;
+    let propose = |commit| propose_commit(store, commit, rules, by).boxed();
+    // The future does nothing before its turn.
+    let finish = finish_closed(store, repository, (upload.id(), closed), digest, rules, &propose);
+    store.upload_queues.run(upload.offset(), finish).await
 }
 
 async fn propose_commit(
@@ -102,7 +102,7 @@ async fn propose_commit(
     }
 }
 
-/// Like [`finish_upload`], for a caller that has its own way to propose the commit.
+/// Like [`finish_upload`], for a cache. It has its own way to propose the commit, and its pulls do not wait for pushes.
 #[boxed]
 pub async fn finish_upload_by(
     store: &Store,
@@ -112,16 +112,27 @@ pub async fn finish_upload_by(
     rules: PushRules,
     propose: &ProposeCommit<'_>,
 ) -> Result<()> {
+    let closed = close_upload(store, repository, upload).await?;
+    finish_closed(store, repository, (upload.id(), closed), digest, rules, propose).await
+}
+
+async fn close_upload(store: &Store, repository: &RepositoryId, upload: &Upload) -> Result<ClosedUpload> {
     // An upload that is too large for a layer is cancelled.
     room_in_layer(store, repository, upload.offset(), None).inspect_err(|_| upload.cancel())?;
+    Ok(upload.close().await?)
+}
+
+async fn finish_closed(
+    store: &Store,
+    repository: &RepositoryId,
+    (id, upload): (UploadId, ClosedUpload),
+    digest: Digest,
+    rules: PushRules,
+    propose: &ProposeCommit<'_>,
+) -> Result<()> {
     let deadline_ms = store.metadata.applied_log_time()?.saturating_add(STAGING_MS);
-    let staging_deadline_ms = store.staging.begin(upload.id(), deadline_ms);
-    let mut copy = upload.finish(digest).await.inspect_err(|error| {
-        // In these two cases another request finishes the upload.
-        if !matches!(error, BlobError::UploadUnknown | BlobError::Superseded) {
-            store.staging.end(upload.id());
-        }
-    })?;
+    let staging_deadline_ms = store.staging.begin(id, deadline_ms);
+    let mut copy = upload.finish(digest).await.inspect_err(|_| store.staging.end(id))?;
     let mut committed = retry(
         MAX_COMMIT_RETRIES,
         || commit(store, repository, &copy, staging_deadline_ms, propose),
@@ -282,56 +293,4 @@ pub async fn repeat_finish_upload(
         confirm_adopted(store, &staged.digest, recorded.generation).await?;
     }
     Ok(true)
-}
-
-/// Whether a push of a blob with these copies may be acknowledged. While the bucket fails, it needs disk copies.
-pub fn is_safe(store: &Store, copies: &Copies) -> Result<bool> {
-    let on_disks = store.copies.bucket().failure().map(|_| Copies::on(copies.nodes()));
-    Ok(state::copies::is_safe(&store.metadata.read_local()?, on_disks.as_ref().unwrap_or(copies))?)
-}
-
-/// Makes sure that a blob which was pushed again has the copies that a first push needs: the commit checks them only
-/// for a new blob. Adds this node's adopted copy to the record, unless the blob has enough others.
-async fn confirm_adopted(store: &Store, digest: &Digest, generation: UploadId) -> Result<()> {
-    let own = store.copies.own_receipt();
-    let (copy, mut copies, is_wanted) = {
-        let reader = store.metadata.read().await?;
-        let record = state::blob::blob(&reader, digest)?;
-        let Some(record) = record.filter(|record| record.generation == generation) else { return Ok(()) };
-        let is_drained =
-            state::node::node(&reader, own.node)?.is_some_and(|node| node.state == NodeState::Draining);
-        // A node that is being drained gets new copies only of blobs that other nodes have lost.
-        let is_wanted = match is_drained {
-            true => count_copies(&reader, &record.copies)?.copies == 0,
-            false => has_too_few(&reader, &record.copies)?,
-        };
-        (record.to_copy(*digest), record.copies, is_wanted)
-    };
-    // The repair job or an earlier attempt may have reported the copy.
-    if (is_wanted || !is_safe(store, &copies)?) && !copies.is_on(own.node) {
-        copies = add_copies(store, &copy, vec![own]).await?;
-    }
-    if is_safe(store, &copies)? {
-        return Ok(());
-    }
-    // The deadline makes the other nodes read a state that already names this copy.
-    let deadline_ms = store.metadata.applied_log_time()?.saturating_add(STAGING_MS);
-    let added = store.copies.collect_receipts(&copy, deadline_ms).await;
-    let copies = add_copies(store, &copy, added).await?;
-    if is_safe(store, &copies)? {
-        return Ok(());
-    }
-    let CopyCount { copies, zones, .. } = count_copies(&store.metadata.read_local()?, &copies)?;
-    Err(RegistryError::TooFewCopies { copies, zones })
-}
-
-/// Adds copies to a blob's record, and returns all that it has then.
-async fn add_copies(store: &Store, copy: &BlobCopy, added: Vec<Receipt>) -> Result<Copies> {
-    let BlobCopy { digest, generation, .. } = *copy;
-    let confirm = ConfirmCopies { digest, generation, added, lost: Vec::new(), released: Vec::new() };
-    Ok(match crate::propose::propose(store, Command::ConfirmCopies(confirm)).await? {
-        Response::CopiesConfirmed { copies } => copies,
-        // The blob was dropped meanwhile.
-        _ => Copies::default(),
-    })
 }

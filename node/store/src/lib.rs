@@ -33,6 +33,7 @@ pub mod quota;
 mod rate;
 pub mod recall;
 pub mod removal;
+pub mod safety;
 mod staging;
 pub mod stored_manifest;
 pub mod system_files;
@@ -40,6 +41,7 @@ pub mod tagged_images;
 mod trash;
 pub mod upload_nodes;
 pub mod upload_owner;
+mod upload_queue;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -81,6 +83,7 @@ use recall::Recalls;
 pub use removal::{Removed, keep_settings};
 pub use staging::StagingDeadlines;
 pub use stored_manifest::{StoredManifest, is_complete};
+pub use upload_queue::UploadQueues;
 
 /// State that all operations on repositories share. Clones share it.
 #[derive(Clone)]
@@ -89,6 +92,7 @@ pub struct Store {
     metadata: Metadata,
     blobs: BlobStore,
     staging: StagingDeadlines,
+    upload_queues: Arc<UploadQueues>,
     copies: CopyService,
     edge: Option<Edge>,
     outbox: Option<Outbox>,
@@ -123,6 +127,7 @@ impl Store {
             metadata,
             blobs,
             staging: StagingDeadlines::default(),
+            upload_queues: Arc::default(),
             copies,
             edge,
             outbox,
@@ -152,6 +157,10 @@ impl Store {
     /// Uploads whose commit has begun.
     pub fn staging(&self) -> &StagingDeadlines {
         &self.staging
+    }
+
+    pub fn upload_queues(&self) -> &UploadQueues {
+        &self.upload_queues
     }
 
     /// Copies blobs to other nodes and from them.

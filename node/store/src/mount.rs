@@ -11,10 +11,10 @@ use proto::name::RepositoryName;
 use crate::Store;
 use crate::creation::{creation_error, propose_push};
 use crate::error::{RegistryError, Result};
-use crate::fetch::has_bytes;
+use crate::safety::may_skip_blob;
 
-/// Links `digest` to `repository` if one of `from` has it. The caller must be allowed to read `from`. Damaged and
-/// lost blobs are not mounted, so that the client pushes them again.
+/// Links `digest` to `repository` if one of `from` has it. The caller must be allowed to read `from`. Blobs that
+/// are damaged or not safe are not mounted, so that the client pushes them again.
 #[boxed]
 pub async fn mount_blob(
     store: &Store,
@@ -28,7 +28,7 @@ pub async fn mount_blob(
     }
     let record = state::blob::blob(&store.metadata.read_local()?, &digest)?;
     if let Some(record) = record
-        && !has_bytes(store, &record.to_copy(digest), &record).await
+        && !may_skip_blob(store, &record.to_copy(digest), &record).await?
     {
         return Ok(false);
     }

@@ -14,8 +14,8 @@ use proto::name::{Reference, RepositoryName, Tag};
 
 use crate::Store;
 use crate::error::{RegistryError, Result};
-use crate::fetch::has_bytes;
 use crate::propose::propose;
+use crate::safety::may_skip_blob;
 
 /// Bytes that are read from a blob at a time.
 const CHUNK_SIZE: usize = 1 << 20;
@@ -118,8 +118,6 @@ pub async fn find_blob(
 }
 
 /// Whether a client that pushes need not send a blob of the repository. If so, the blob is kept for that push.
-///
-/// One readable copy is enough: clients that pull ask the same question, and must not hear that the blob is missing.
 #[boxed]
 pub async fn may_skip_upload(
     store: &Store,
@@ -127,7 +125,8 @@ pub async fn may_skip_upload(
     copy: &BlobCopy,
     record: &BlobRecord,
 ) -> Result<bool> {
-    Ok(has_bytes(store, copy, record).await && keep_for_push(store, repository, copy.digest, record).await?)
+    Ok(may_skip_blob(store, copy, record).await?
+        && keep_for_push(store, repository, copy.digest, record).await?)
 }
 
 /// Makes sure that a blob is not deleted before a client that pushes can link it. Returns false if it was just

@@ -16,6 +16,7 @@ use crate::error::RefusableResult;
 use crate::manifest_put::{ManifestPut, ManifestRefusal, PutSource};
 use crate::put_command::{propose_manifest, put_command, put_result};
 use crate::recall::refuse_recalled_manifest;
+use crate::safety::make_layers_safe;
 use crate::trash::restore_with;
 
 /// Number of times that a push brings back dormant manifests. Each round reaches one more level of nested indexes.
@@ -34,6 +35,11 @@ pub async fn store_manifest(
         && let Some(recalled) = refuse_recalled_manifest(store, repository, &put.digest, &put.manifest)?
     {
         return Ok(Err(ManifestRefusal::Recalled(recalled)));
+    }
+    if matches!(source, PutSource::Oci { .. } | PutSource::Ecr | PutSource::Copy(_))
+        && let Err(refusal) = make_layers_safe(store, repository, &put.manifest).await?
+    {
+        return Ok(Err(refusal));
     }
     let (by, digest) = (put.by.clone(), put.digest);
     let (subject, kind) = (put.manifest.subject, put.manifest.artifact_type.clone());

@@ -12,11 +12,12 @@ use serde_json::json;
 use tests::Server;
 use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
-use tests::content::unique_bytes;
+use tests::content::{descriptor, index, json_bytes, media_type, sha256, unique_bytes};
+use tests::http::Client;
 use tests::journal::random;
 use tests::raw::HttpResponse;
-use tests::registry::with_query;
-use tests::signing_client::error_type;
+use tests::registry::{Image, with_query};
+use tests::signing_client::{SigningClient, error_type};
 use tests::wait::{wait_for, wait_until};
 
 use super::access_keys::create_access_key;
@@ -76,8 +77,7 @@ impl Blob {
     }
 
     /// Uploads the blob with ECR's API, and returns the response to the last step.
-    fn upload_with_ecr(&self, node: &Server) -> HttpResponse {
-        let ((_, client), host) = (create_access_key(node), node.host());
+    fn upload_with_ecr(&self, client: &SigningClient, host: &str) -> HttpResponse {
         let upload = client.call(host, "InitiateLayerUpload", &json!({"repositoryName": REPOSITORY})).json();
         let part = json!({
             "repositoryName": REPOSITORY, "uploadId": upload["uploadId"], "partFirstByte": 0,
@@ -200,13 +200,40 @@ fn a_blob_without_a_good_copy_is_listed_until_a_push_heals_it() {
     println!("    all copies of {count} blobs harmed: 0 wrong bytes, listed, healed by a push");
 }
 
+/// No way of asking lets a client skip a layer that is not safe, and a client that does not ask is refused. Pulls work.
+fn assert_not_skipped(node: &Server, ecr: &SigningClient, blob: &Blob, image: &Image) {
+    let with_scope = |scope: &str| Client::bearer(node.host(), &node.root().token(&[scope]));
+    let [pusher, puller] =
+        ["pull,push", "pull"].map(|verbs| with_scope(&format!("repository:{REPOSITORY}:{verbs}")));
+    for path in [blob.path(), format!("/v2/{REPOSITORY}/manifests/{}", image.digest)] {
+        assert_eq!([&pusher, &puller].map(|client| client.head(&path).send().status), [404, 200], "{path}");
+    }
+    let mount = format!("/v2/other/blobs/uploads/?mount={}&from={REPOSITORY}", blob.digest);
+    node.root().post(mount).send().assert_status(202);
+    let check = json!({"repositoryName": REPOSITORY, "layerDigests": [blob.digest]});
+    let answer = ecr.call(node.host(), "BatchCheckLayerAvailability", &check).json();
+    assert!(!answer.to_string().contains("\"AVAILABLE\""), "{answer}");
+    pusher
+        .put_manifest(REPOSITORY, "v2", media_type::IMAGE, &image.padded_manifest(1, 1000))
+        .assert_status(503);
+    let index = json_bytes(&index(&[descriptor(media_type::IMAGE, &image.manifest)]));
+    pusher.put_manifest(REPOSITORY, "v2", media_type::INDEX, &index).assert_status(503);
+    let copy = json_bytes(&json!({"from": format!("{REPOSITORY}:v1"), "to": "copied"}));
+    let copied =
+        node.root().post("/api/v1/copies").header("content-type", "application/json").body(copy).send();
+    assert!(copied.assert_status(503).text().contains("too few nodes"));
+    blob.assert_served_by(node);
+}
+
 /// Starts a node in each of `zones`. The last loses its copy of a blob, and for a while cannot make a new one.
 fn assert_second_push_waits_for_last_node(zones: &[&str]) {
     let mut cluster = Cluster::start_with(zones.len(), |place, options| {
         let flag = options.arguments.iter().position(|argument| argument == "--zone").expect("a zone");
         options.arguments[flag + 1] = zones[place].to_owned();
     });
-    let blob = Blob::push(&cluster.nodes[0], 700_000);
+    let image = Image::with_layer(REPOSITORY, unique_bytes(700_000));
+    cluster.nodes[0].root().push(&image, "v1");
+    let blob = Blob { content: image.layer.clone(), digest: sha256(&image.layer) };
     wait_for_copies(&mut cluster);
     let (root, last) = (cluster.nodes[0].root(), &cluster.nodes[zones.len() - 1]);
     let file = blob.file(last).expect("a copy");
@@ -220,15 +247,19 @@ fn assert_second_push_waits_for_last_node(zones: &[&str]) {
     let location = with_query(&root.start_upload(REPOSITORY), &format!("digest={}", blob.digest));
     let put = root.put(location).body(blob.content.clone());
     assert_eq!([put.send().status, put.send().status], [503, 503], "the push and its repetition");
-    let refusal = blob.upload_with_ecr(&cluster.nodes[0]).assert_status(500).text();
+    let (_, ecr) = create_access_key(&cluster.nodes[0]);
+    let refusal = blob.upload_with_ecr(&ecr, cluster.nodes[0].host()).assert_status(500).text();
     assert!(refusal.contains("Too few nodes"), "{refusal}");
-    root.head(blob.path()).send().assert_bodyless(200);
+    assert_not_skipped(&cluster.nodes[0], &ecr, &blob, &image);
     cluster.nodes[0].restart();
     put.send_until_available().assert_error(404, "BLOB_UPLOAD_UNKNOWN");
     fs::remove_dir(obstacle).expect("removed");
     root.push_blob(REPOSITORY, &blob.content);
     assert!(blob.is_whole_at(&cluster.nodes[zones.len() - 1]));
-    assert_eq!(error_type(&blob.upload_with_ecr(&cluster.nodes[0])), "400 LayerAlreadyExistsException");
+    assert_eq!(
+        error_type(&blob.upload_with_ecr(&ecr, cluster.nodes[0].host())),
+        "400 LayerAlreadyExistsException"
+    );
 }
 
 #[test]
@@ -239,6 +270,17 @@ fn a_push_of_a_known_blob_waits_for_a_second_copy() {
 #[test]
 fn a_push_of_a_known_blob_waits_for_a_second_zone() {
     assert_second_push_waits_for_last_node(&["a", "a", "b"]);
+}
+
+#[test]
+fn a_manifest_adds_the_copies_that_its_layers_lack() {
+    let mut cluster = Cluster::start(1);
+    let image = Image::new(REPOSITORY);
+    cluster.nodes[0].root().push_blobs_of(&image);
+    // The repair of the new node looks for work only once a second.
+    cluster.join().root().put_image(REPOSITORY, "v1", &image.manifest);
+    let blob = Blob { content: image.layer.clone(), digest: sha256(&image.layer) };
+    assert!(cluster.nodes.iter().all(|node| blob.is_whole_at(node)));
 }
 
 /// Scrubs all copies of a node and waits for the end. Returns the number of bytes checked and of damaged copies found.

@@ -7,6 +7,7 @@ mod advice;
 mod anywhere;
 mod backup;
 mod backup_schedule;
+mod bursts;
 mod cache;
 mod clocks;
 mod collection;

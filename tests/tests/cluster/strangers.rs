@@ -17,7 +17,7 @@ use proto::digest::{Algorithm, Digest};
 use proto::identity::NodeId;
 use proto::upload::UploadId;
 use proto::wire::exchange as blob;
-use proto::wire::peer::{CopyReply, CopyRequest, Receipt, copy_reply};
+use proto::wire::peer::{CopyProgressRequest, CopyReply, CopyRequest, Receipt, copy_reply};
 use proto::wire::raft::{self, metadata_reply, metadata_request, raft_reply, raft_request};
 use tests::Server;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
@@ -225,9 +225,14 @@ fn an_edge_changes_nothing_but_itself() {
         pieces_root: vec![0; 32],
         from: rogue.node_id().get(),
         staging_deadline_ms: u64::MAX,
-        pieces: Vec::new(),
+        ..CopyRequest::default()
     };
     assert_eq!(rogue.call(&nodes[0], Protocol::Copy, copy.encode_to_vec()), Err(CallError::Refused));
+    let progress = CopyProgressRequest { digest: copy.digest, generation: copy.generation };
+    assert_eq!(
+        rogue.call(&nodes[0], Protocol::CopyProgress, progress.encode_to_vec()),
+        Err(CallError::Refused)
+    );
     let listed = run_shoal(&cluster.nodes[0], &["node", "list", "--output", "json"]);
     assert!(String::from_utf8_lossy(&listed.stdout).contains(&victim.to_string()));
     cluster.nodes.iter().for_each(|node| node.root().assert_serves());

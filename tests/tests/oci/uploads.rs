@@ -187,8 +187,10 @@ fn a_chunk_cut_by_the_client_leaves_a_truthful_session() {
     let whole = root().patch(&location).body(bytes.clone()).bytes();
     let mut connection = Connection::open(root().host()).expect("connect");
     connection.send(&whole[..whole.len() - 100_000]).expect("send");
-    drop(connection);
-    // The server may still be reading the first request. Repeat until it accepts a chunk at the returned offset.
+    // Otherwise the server might begin with this request only after the next one, and append its bytes at the end.
+    connection.stream().shutdown(std::net::Shutdown::Write).expect("closed");
+    connection.read_until_closed(tests::raw::IO_TIMEOUT).expect("the server closes too");
+    // The server may still be writing the first request. Repeat until it accepts a chunk at the returned offset.
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     loop {
         let answer = status(&location);

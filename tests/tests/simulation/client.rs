@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::{Metadata, ProposeError, Unavailable};
 use cluster_core::command::ImageRefusal;
@@ -41,8 +42,9 @@ pub(crate) struct ClientHistory {
     pub(crate) manifests: BTreeSet<(u64, Digest)>,
     /// Old and new digest of each acknowledged conditional push.
     pub(crate) swaps: BTreeMap<Option<Digest>, Digest>,
-    /// For each acknowledged upload: its generation, and the log time until which the blob must not be deleted.
-    pub(crate) leases: BTreeMap<Digest, (UploadId, u64)>,
+    /// For each acknowledged upload: its generation, the log index at its start, and the log time until which the blob
+    /// must not be deleted.
+    pub(crate) leases: BTreeMap<Digest, (UploadId, u64, u64)>,
 }
 
 pub(crate) type SharedHistory = Arc<Mutex<ClientHistory>>;
@@ -187,17 +189,23 @@ impl Client {
         }
         let world = &self.world;
         let Some(metadata) = world.metadata(on.0) else { return false };
+        let first_index = metadata.applied_index();
         let Ok(begun) = metadata.applied_log_time() else { return false };
         let random = u128::from(world.random.next());
         let copy = (digest, UploadId::new(node_id(on.0), random));
+        let staging_deadline_ms = begun.saturating_add(STAGING_MS);
         if !world.store(on, copy).await {
             return false;
         }
+        world.deadlines.lock().insert((on.0, on.1, copy.1), staging_deadline_ms);
         let mut copies = vec![world.receipt(on.0)];
+        let index = metadata.applied_index();
         for home in self.homes(&metadata, &digest, on.0) {
             let Some((life, there)) = world.life_of(home) else { continue };
+            world.deadlines.lock().insert((home, life, copy.1), staging_deadline_ms);
             // As in `node`: the home's janitor must use a log time that is not before that of the upload.
-            if there.read().await.is_ok() && world.fetch(on.0, (home, life), copy).await {
+            let caught_up = there.wait_for_index(index, Duration::from_secs(5)).await;
+            if caught_up.is_ok() && world.fetch(on.0, (home, life), copy).await {
                 copies.push(world.receipt(home));
                 break;
             }
@@ -214,7 +222,7 @@ impl Client {
             size: 1000,
             generation: copy.1,
             pieces_root: [3; 32],
-            staging_deadline_ms: begun.saturating_add(STAGING_MS),
+            staging_deadline_ms,
             copies,
             required_copies: 2,
             required_zones: 2,
@@ -232,11 +240,10 @@ impl Client {
         }
         world.count("blobs acknowledged", 1);
         if generation == copy.1 {
-            let until = begun.saturating_add(state::blob::LEASE_MS);
+            let new = (generation, first_index, begun.saturating_add(state::blob::LEASE_MS));
             let mut known = self.known.lock();
-            let lease = known.leases.entry(digest).or_insert((generation, until));
-            *lease =
-                if lease.0 == generation { (generation, lease.1.max(until)) } else { (generation, until) };
+            let lease = known.leases.entry(digest).or_insert(new);
+            *lease = if lease.0 == generation { new.max(*lease) } else { new };
         }
         true
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster::Role;
-use cluster_core::command::{Command, NodeCommand};
+use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::record::NodeState;
 
 use super::invariants::liveness;
@@ -37,10 +37,12 @@ enum Fault {
     Drain,
     /// One clock of a fixed minority is set, to any time.
     MinorityClock,
+    /// All clocks return to the true time, and an operator sets the log time back.
+    Rewind,
 }
 
 /// Relative frequency of each fault in a run with all of them.
-const FAULTS: [(Fault, usize); 14] = [
+const FAULTS: [(Fault, usize); 15] = [
     (Fault::Crash, 2),
     (Fault::CrashLeader, 1),
     (Fault::CrashAll, 1),
@@ -55,6 +57,7 @@ const FAULTS: [(Fault, usize); 14] = [
     (Fault::LostBlobs, 1),
     (Fault::Join, 1),
     (Fault::Drain, 1),
+    (Fault::Rewind, 1),
 ];
 
 /// Chooses the kinds of faults for one run. With only some kinds, these are more frequent and occur together, which is
@@ -81,7 +84,9 @@ impl Driver {
         let mut kinds = kinds(&random);
         if !self.wrong_clocks.is_empty() {
             // These would change which clocks are the majority.
-            kinds.retain(|kind| !matches!(kind, Fault::Clock | Fault::Hours | Fault::Join | Fault::Drain));
+            kinds.retain(|kind| {
+                !matches!(kind, Fault::Clock | Fault::Hours | Fault::Rewind | Fault::Join | Fault::Drain)
+            });
             kinds.extend(vec![Fault::MinorityClock; kinds.len() / 2]);
         }
         let between_us = random.pick(&[300_000, 1_500_000, 1_500_000, 3_000_000]);
@@ -145,6 +150,7 @@ impl Driver {
                 let hours = random.pick(&[2, 25, 25]);
                 all.iter().for_each(|node| world.jump_clock(*node, hours * 3_600_000));
             }
+            Fault::Rewind => self.rewind(one).await,
             Fault::Slowness => *world.slowness.lock() = random.pick(&[1, 5, 40, 200]),
             Fault::Weather => {
                 let mut weather = world.network.conditions();
@@ -159,6 +165,14 @@ impl Driver {
             Fault::Drain => self.drain(one).await,
             Fault::CrashAll | Fault::LostBlobs | Fault::Join => {}
         }
+    }
+
+    async fn rewind(&self, id: u64) {
+        let world = &self.world;
+        world.all().iter().for_each(|node| world.jump_clock(*node, i64::MIN));
+        let Some(metadata) = world.metadata(id) else { return };
+        let response = metadata.propose(Command::RewindTime { to_ms: world.clock_ms(id) }).await;
+        world.count("rewinds", u64::from(matches!(response, Ok(Response::Recounted { .. }))));
     }
 
     /// Drains one node. This happens at most once in a run.

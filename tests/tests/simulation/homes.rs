@@ -335,7 +335,8 @@ impl Jobs {
                     continue;
                 }
                 let first = unnamed.get(&(digest, generation)).copied().unwrap_or(now);
-                if now <= first.saturating_add(STAGING_MS) {
+                let receipt = self.world.deadlines.lock().get(&(self.id, self.life, generation)).copied();
+                if now <= first.saturating_add(STAGING_MS).max(receipt.unwrap_or(0)) {
                     seen.insert((digest, generation), first);
                 } else {
                     self.world.unlink(self.id, (digest, generation));

@@ -62,7 +62,7 @@ fn number(name: &str) -> Option<u64> {
 
 /// Seeds that once violated an invariant, with the cause. They run first, although later changes may have changed what
 /// they do.
-const REGRESSIONS: [(u64, &str); 9] = [
+const REGRESSIONS: [(u64, &str); 10] = [
     (29, "the simulated network repeated a proposal, which `Transport::call` forbids"),
     (143, "the same cause as seed 29"),
     (45, "a node missed the response to its join request and never repeated the request"),
@@ -72,6 +72,7 @@ const REGRESSIONS: [(u64, &str); 9] = [
     (6646, "a janitor used a log time before that of the upload and deleted a copy too early"),
     (1411, "a follower got the same snapshot again and again, because the log began after it"),
     (2103, "a snapshot waited 300 s for a lost response; now a lost message ends its connection after 2 s"),
+    (116, "a janitor counted from a log time that was set back during the upload"),
 ];
 
 /// Results of all runs together.
@@ -186,7 +187,14 @@ fn no_seed_breaks_an_invariant() {
     let (count, counts) = check_seeds(Scenario::Faults, &REGRESSIONS);
     // The runs must contain both successes and failures, otherwise they would test nothing.
     let often = ["pushes acknowledged", "reads", "swaps", "crashes", "messages"];
-    let seldom = ["snapshots installed", "blobs dropped", "copies released", "nodes removed", "writes torn"];
+    let seldom = [
+        "snapshots installed",
+        "blobs dropped",
+        "copies released",
+        "nodes removed",
+        "writes torn",
+        "rewinds",
+    ];
     let expected = seldom.iter().filter(|_| count >= 100).chain(often.iter().filter(|_| count > 1));
     for what in expected {
         assert!(

@@ -82,6 +82,8 @@ pub(crate) struct SimulatedCluster {
     pub(crate) bucket: Mutex<super::bucket::SimulatedBucket>,
     /// Nodes with a staged copy while the upload pauses, by client.
     pub(crate) staged: Mutex<BTreeMap<u64, Vec<u64>>>,
+    /// Deadlines of the receipts that each node has given, by node and life.
+    pub(crate) deadlines: Mutex<BTreeMap<(u64, u64, UploadId), u64>>,
     /// Highest index that any node had applied when something was last acknowledged or deleted.
     pub(crate) reached: Mutex<u64>,
     /// Generations whose deletion was acknowledged.
@@ -153,6 +155,7 @@ impl SimulatedCluster {
             bucket: Mutex::default(),
             dropped: Mutex::default(),
             staged: Mutex::default(),
+            deadlines: Mutex::default(),
             reached: Mutex::default(),
         });
         simulation::install(Some(Rc::new(SimulatedMachine(Arc::clone(&world)))));

@@ -1,6 +1,6 @@
 //! Chooses the nodes that are asked for a copy of a pushed blob, until the blob is safe.
 //!
-//! If a node is slow, another is asked as well (a hedged request), but only one whose copy could replace the slow one.
+//! If a node makes no progress, another is asked as well (a hedged request), but only one whose copy could replace it.
 
 use proto::identity::NodeId;
 
@@ -67,10 +67,16 @@ impl CopyRequests {
         self.set(node, Progress::Failed);
     }
 
-    /// Stops relying on the open requests. Their copies still count if they arrive.
-    pub fn hedge(&mut self) {
-        let open = self.nodes.iter_mut().filter(|(_, progress)| *progress == Progress::Asked);
-        open.for_each(|(_, progress)| *progress = Progress::Slow);
+    /// Stops relying on the open request to `node`. Its copy still counts if it arrives.
+    pub fn stalled(&mut self, node: NodeId) {
+        if self.nodes.iter().any(|(other, progress)| other.node == node && *progress == Progress::Asked) {
+            self.set(node, Progress::Slow);
+        }
+    }
+
+    /// Notes a request that [`Self::next_node`] has not chosen.
+    pub fn asked(&mut self, node: NodeId) {
+        self.set(node, Progress::Asked);
     }
 
     fn set(&mut self, node: NodeId, new: Progress) {
@@ -136,7 +142,7 @@ mod tests {
         for second_zone in ["eu/b", "us/a"] {
             let mut requests = push_to_first(&["eu/a", "eu/a", second_zone]);
             assert_eq!(ask(&mut requests), [3]);
-            requests.hedge();
+            requests.stalled(node(3));
             assert!(ask(&mut requests).is_empty() && !requests.is_done());
             requests.stored(node(3));
             assert!(requests.is_done());
@@ -147,7 +153,7 @@ mod tests {
     fn a_slow_zone_is_replaced_once_it_is_drained() {
         let mut requests = push_to_first(&["eu/a", "eu/a", "eu/b"]);
         assert_eq!(ask(&mut requests), [3]);
-        requests.hedge();
+        requests.stalled(node(3));
         requests.set_layout(&layout(&["eu/a", "eu/a"]));
         assert_eq!(ask(&mut requests), [2]);
         requests.stored(node(2));
@@ -159,8 +165,18 @@ mod tests {
         let mut requests = push_to_first(&["eu/a", "eu/a", "eu/b", "eu/b", "eu/c"]);
         for expected in [3, 5, 4] {
             assert_eq!(ask(&mut requests), [expected]);
-            requests.hedge();
+            requests.stalled(node(expected));
         }
+    }
+
+    #[test]
+    fn nodes_that_were_asked_at_once_are_replaced_only_if_all_stall() {
+        let mut requests = push_to_first(&["eu/a", "eu/b", "eu/c", "eu/d"]);
+        [2, 3].into_iter().for_each(|id| requests.asked(node(id)));
+        requests.stalled(node(2));
+        assert!(ask(&mut requests).is_empty());
+        requests.stalled(node(3));
+        assert_eq!(ask(&mut requests), [4]);
     }
 
     #[test]
@@ -184,7 +200,7 @@ mod tests {
             let mut open = Vec::new();
             for (is_slow, answering) in events {
                 if is_slow {
-                    requests.hedge();
+                    open.iter().for_each(|id| requests.stalled(node(*id)));
                 }
                 open.extend(ask(&mut requests));
                 if open.is_empty() {

@@ -113,13 +113,14 @@ impl IncomingCopy {
     /// [`BlobError::Incomplete`]; [`BlobError::VolumeFailed`]; [`BlobError::Missing`] after a pushed copy took the
     /// place of this one. Dropping the future is safe: the work continues.
     pub async fn finish(&self) -> Result<BlobCopy, BlobError> {
-        let (copies, transfer) = (Arc::clone(&self.copies), Arc::clone(&self.transfer));
-        let finish = move || {
-            let copy = transfer.finish(&copies.disk)?;
-            copies.remove(&transfer);
-            Ok(copy)
-        };
-        self.copies.disk.blocking(finish).await
+        let this = self.clone();
+        self.copies.disk.blocking(move || this.finish_blocking()).await
+    }
+
+    fn finish_blocking(&self) -> Result<BlobCopy, BlobError> {
+        let copy = self.transfer.finish(&self.copies.disk)?;
+        self.copies.remove(&self.transfer);
+        Ok(copy)
     }
 }
 
@@ -127,27 +128,38 @@ impl IncomingCopy {
 pub(crate) async fn receive(copies: &Arc<IncomingCopies>, copy: BlobCopy) -> Result<IncomingCopy, BlobError> {
     let began = Instant::now();
     loop {
-        match begin(copies, copy).await {
+        let beginning = Arc::clone(copies);
+        match copies.disk.blocking(move || begin(beginning, copy)).await {
             Err(BlobError::Full) if copies.disk.volume.wait_for_eviction(began).await => {}
             done => return done,
         }
     }
 }
 
-async fn begin(copies: &Arc<IncomingCopies>, copy: BlobCopy) -> Result<IncomingCopy, BlobError> {
-    let disk = &copies.disk;
-    let copies = Arc::clone(copies);
-    let begin = move || {
-        copies.disk.volume.ensure_healthy()?;
-        let transfer = copies.get_or_begin(copy);
-        if transfer.copy != copy {
-            return Err(BlobError::WrongPiece);
-        }
-        transfer.open(&copies.speculative)?;
-        copies.disk.volume.check_space(transfer.missing().saturating_mul(LEAF_SIZE).min(copy.size))?;
-        Ok(IncomingCopy { copies, transfer })
-    };
-    disk.blocking(begin).await
+/// See [`crate::BlobStore::write_small`]. Blocks.
+pub(crate) fn write_whole(
+    copies: Arc<IncomingCopies>,
+    copy: BlobCopy,
+    content: &[u8],
+) -> Result<(), BlobError> {
+    if Arc::clone(&copies.disk).open_if_exists(copy)?.is_some() {
+        return Ok(());
+    }
+    let incoming = begin(copies, copy)?;
+    incoming.transfer.put_leaf(&incoming.copies.disk, 0, content)?;
+    incoming.finish_blocking().map(drop)
+}
+
+/// Blocks.
+fn begin(copies: Arc<IncomingCopies>, copy: BlobCopy) -> Result<IncomingCopy, BlobError> {
+    copies.disk.volume.ensure_healthy()?;
+    let transfer = copies.get_or_begin(copy);
+    if transfer.copy != copy {
+        return Err(BlobError::WrongPiece);
+    }
+    transfer.open(&copies.speculative)?;
+    copies.disk.volume.check_space(transfer.missing().saturating_mul(LEAF_SIZE).min(copy.size))?;
+    Ok(IncomingCopy { copies, transfer })
 }
 
 /// See [`crate::BlobStore::incoming`].

@@ -41,10 +41,12 @@ impl Transfer {
     /// Marks the leaves in the file that match the piece list.
     pub(super) fn check_leaves(&self, file: &File, list: &PieceList) -> io::Result<()> {
         let size = self.copy.size;
-        if file.metadata()?.len() > size {
-            file.set_len(size)?;
+        match file.metadata()?.len() {
+            0 if size > 0 => return Ok(()),
+            len if len > size => file.set_len(size)?,
+            _ => {}
         }
-        let mut content = vec![0; usize::try_from(LEAF_SIZE).unwrap_or(usize::MAX)];
+        let mut content = vec![0; usize::try_from(LEAF_SIZE.min(size)).unwrap_or(usize::MAX)];
         let mut index = 0;
         while let Some(len) = pieces::leaf_len(size, index) {
             match rustix::fs::seek(file, SeekFrom::Data(index * LEAF_SIZE)) {

@@ -2,7 +2,7 @@
 //!
 //! The request's own future reads the body into buffers. A task of the store passes each buffer to two workers: one
 //! hashes, one writes. A worker returns its blocking thread if no buffer arrives for [`MAX_THREAD_WAIT`], so a slow
-//! client holds no thread.
+//! client holds no thread. Most bodies fit into the first buffer, which the thread that opens the file takes alone.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -162,21 +162,31 @@ async fn fill_buffers(buffer: &mut BodyBuffer<'_>, chunk: &mut Bytes, pipeline: 
 async fn write_body(
     mut claim: Claim,
     at: Option<u64>,
-    to_hash: mpsc::Receiver<Buffer>,
-    to_write: mpsc::Receiver<Buffer>,
+    mut to_hash: mpsc::Receiver<Buffer>,
+    mut to_write: mpsc::Receiver<Buffer>,
     mut reverted: oneshot::Receiver<()>,
 ) -> Result<u64, BlobError> {
     let disk = Arc::clone(&claim.uploads.disk);
-    let prepared = disk.blocking(move || claim.prepare().map(|(file, start)| (claim, file, start)));
-    let (mut claim, file, start) = prepared.await?;
-    if at.is_some_and(|at| at != start.len) {
-        return Err(BlobError::OffsetMismatch { offset: start.len });
-    }
-    // Until both workers are done, no hashes match the file.
-    claim.progress = None;
-    let file = Arc::new(file);
-    let writing = UploadWriter::new(&claim, &file, &start);
-    let hashed = run_worker(&disk, to_hash, start.content.clone(), |content: &mut Hasher, buffer| {
+    // Otherwise the client should hear of the right offset before it sends its body.
+    let continues = claim.progress.as_ref().is_some_and(|known| at.is_none_or(|at| at == known.len));
+    let first = if continues { to_hash.recv().await.and(to_write.recv().await) } else { None };
+    let begin = move || {
+        let (file, start) = claim.prepare()?;
+        if at.is_some_and(|at| at != start.len) {
+            return Err(BlobError::OffsetMismatch { offset: start.len });
+        }
+        // Until both workers are done, no hashes match the file.
+        claim.progress = None;
+        let file = Arc::new(file);
+        let (mut hashing, mut writing) = (start.content.clone(), UploadWriter::new(&claim, &file, &start));
+        if let Some(first) = first {
+            writing.write(&first)?;
+            hashing.update(&first);
+        }
+        Ok((claim, file, start, hashing, writing))
+    };
+    let (mut claim, file, start, hashing, writing) = disk.blocking(begin).await?;
+    let hashed = run_worker(&disk, to_hash, hashing, |content: &mut Hasher, buffer| {
         content.update(buffer);
         Ok(())
     });

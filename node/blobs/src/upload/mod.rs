@@ -92,9 +92,16 @@ impl Upload {
     ///
     /// Dropping the future is safe: the work continues, and [`crate::BlobStore::finished`] returns its result.
     pub async fn finish(&self, digest: Digest) -> Result<BlobCopy, BlobError> {
+        self.close().await?.finish(digest).await
+    }
+
+    /// The first half of [`Upload::finish`], for a caller that has to wait in between.
+    ///
+    /// # Errors
+    /// [`BlobError::Superseded`], [`BlobError::UploadUnknown`], [`BlobError::VolumeFailed`].
+    pub async fn close(&self) -> Result<ClosedUpload, BlobError> {
         self.uploads.disk.volume.ensure_healthy()?;
-        let claim = Claim::new(&self.uploads, &self.session, Phase::Finishing).await?;
-        self.uploads.disk.blocking(move || finish::finish_claimed(claim, digest)).await
+        Claim::new(&self.uploads, &self.session, Phase::Finishing).await.map(ClosedUpload)
     }
 
     /// Opens the upload for reading while it is being written.
@@ -108,6 +115,20 @@ impl Upload {
     /// Cancels the upload and removes its bytes. If a request is writing to it, that request removes them when it ends.
     pub fn cancel(&self) {
         self.uploads.cancel(&self.session);
+    }
+}
+
+/// An upload that takes no more bytes, and does not count as abandoned. Dropping the value opens it again.
+pub struct ClosedUpload(Claim);
+
+impl ClosedUpload {
+    /// See [`Upload::finish`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn finish(self, digest: Digest) -> Result<BlobCopy, BlobError> {
+        let disk = Arc::clone(&self.0.uploads.disk);
+        disk.blocking(move || finish::finish_claimed(self.0, digest)).await
     }
 }
 

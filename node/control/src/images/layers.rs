@@ -30,7 +30,7 @@ pub struct AvailableLayer {
 }
 
 /// Returns those of `digests` that a push need not send. Renews their leases, because the client will use them in an
-/// image. A layer without a readable copy counts as missing, so that the client sends it again.
+/// image. A layer with too few copies counts as missing, so that the client sends it again.
 #[boxed]
 pub async fn available(
     control: &Control,

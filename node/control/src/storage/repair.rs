@@ -28,6 +28,7 @@ use proto::identity::NodeId;
 use proto::upload::UploadId;
 use runtime::telemetry::log::error_chain;
 use store::RegistryError;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::schedule::{BlobSet, CheckResult, Role, Schedule};
@@ -38,6 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PAGE_SIZE: usize = 256;
 /// Blobs fetched in parallel.
 const MAX_CONCURRENT_STEPS: usize = 4;
+/// Longest time for which one check lets the copies of pushes go first.
+const MAX_WAIT_FOR_PUSHES: Duration = Duration::from_secs(60);
 /// Limits of the plan for one page.
 const LIMITS: Limits = Limits { fetches: PAGE_SIZE, bytes: u64::MAX, commands: 2 * PAGE_SIZE };
 
@@ -93,12 +96,13 @@ impl Repair {
     /// Checks a set of blobs once, and carries out the steps that they need.
     async fn check_blobs(&self, set: BlobSet) -> Result<CheckResult, RegistryError> {
         let (mut after, mut result, mut successful) = (None, CheckResult::default(), 0);
+        let deadline = Instant::now() + MAX_WAIT_FOR_PUSHES;
         loop {
             let (blobs, next) = self.page(set, after.as_ref())?;
             let steps = self.plan(&blobs).await?;
             result.blobs += blobs.len();
             result.steps += steps.len();
-            let steps = futures::stream::iter(steps.into_iter().map(|step| self.run_step(step)));
+            let steps = futures::stream::iter(steps.into_iter().map(|step| self.run_step(step, deadline)));
             let mut steps = steps.buffer_unordered(MAX_CONCURRENT_STEPS);
             while let Some(is_successful) = steps.next().await {
                 successful += usize::from(is_successful);
@@ -186,13 +190,14 @@ impl Repair {
         Ok(if is_own { repair::room_for_bucket(space.size, available, bucket_bytes) } else { 0 })
     }
 
-    /// Carries out one step. Returns true if it changed something.
-    async fn run_step(&self, step: Step) -> bool {
+    /// Carries out one step. Returns true if it changed something. Until `deadline`, a fetch makes way for pushes.
+    async fn run_step(&self, step: Step, deadline: Instant) -> bool {
         let Step { digest, generation, action, reason } = step;
         let own = self.copies.own_receipt();
         let (added, lost) = match action {
             Action::Fetch { size, pieces_root, .. } => {
                 let copy = BlobCopy { digest, size, generation, pieces_root };
+                self.copies.pushes.make_way(deadline).await;
                 if let Err(error) = self.copies.fetch(&copy, bytes::Bytes::new()).await {
                     let why = error_chain(&error);
                     tracing::warn!(%digest, %reason, why, "cannot copy a blob to this node");

@@ -108,8 +108,8 @@ pub async fn open(
         }
         (copy, record) = find_blob(images.store(), repository, &digest).await?.ok_or(ImageError::NotFound)?;
     }
-    // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked for
-    // callers that may push, and after damage was found.
+    // A client that pushes and gets 404 sends the blob again, which replaces a damaged or missing copy. So the copies are
+    // checked for callers that may push, and after damage was found.
     let exists = match pushes {
         true => may_skip_upload(images.store(), repository, &copy, &record).await?,
         false if is_check && images.store().blobs().is_damaged(&digest) => {

@@ -10,7 +10,7 @@ use macros::boxed;
 use proto::digest::Digest;
 use proto::upload::UploadId;
 use store::creation::{check_may_create_repository, check_storage_quota};
-use store::layer::{finish_upload, is_safe, repeat_finish_upload, room_in_layer};
+use store::layer::{finish_upload, repeat_finish_upload, room_in_layer};
 use store::pull::{find_blob, may_skip_upload};
 use store::recall::{current_recalls, refuse_recalled_digest};
 use store::upload_owner::upload_owner;
@@ -88,11 +88,7 @@ pub async fn commit_again(
         // This node does not know the upload any more, as after a restart.
         (None, _) => {
             let Some((copy, record)) = find().await? else { return Ok(false) };
-            // The commit of a new blob has checked its copies, and an outbox promises only one.
-            let is_durable =
-                record.generation == id || store.outbox().is_some() || is_safe(store, &record.copies)?;
             Ok((record.generation == id || may_read)
-                && is_durable
                 && may_skip_upload(store, repository, &copy, &record).await?)
         }
     }
@@ -148,7 +144,6 @@ pub async fn is_safely_stored(
 ) -> RegistryResult<bool> {
     let Some((copy, record)) = find_blob(store, repository, &digest).await? else { return Ok(false) };
     Ok(current_recalls(store)?.check_digest(&digest).is_none()
-        && is_safe(store, &record.copies)?
         && may_skip_upload(store, repository, &copy, &record).await?)
 }
 

@@ -103,6 +103,13 @@ impl<S: BlobProvider> BlobServer<S> {
         self.sent[locality as usize].get()
     }
 
+    /// Counts bytes of a blob that go with a request. Returns false if a rate limit applies, so that they must be fetched.
+    pub fn count_unlimited(&self, locality: PeerLocality, bytes: u64) -> bool {
+        let is_unlimited = self.bandwidth.sent[locality as usize].rate().is_none();
+        self.sent[locality as usize].add(if is_unlimited { bytes } else { 0 });
+        is_unlimited
+    }
+
     /// Returns the bandwidth limits, which fetches share.
     pub fn bandwidth_limits(&self) -> &Arc<BandwidthLimits> {
         &self.bandwidth

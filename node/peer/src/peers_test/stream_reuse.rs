@@ -29,7 +29,8 @@ async fn a_stream_carries_further_calls_and_each_is_admitted_again() {
     b.peers.serve(Protocol::Raft, |_, _| async { None });
     assert_eq!(call_again().await, Err(CallError::Refused));
     assert!(stream.read_u8().await.is_err(), "no offer follows a refusal");
-    let mut stream = call_by_hand(&a, &b, Protocol::Copy).await;
+    b.serve_echo(Protocol::Holdings);
+    let mut stream = call_by_hand(&a, &b, Protocol::Holdings).await;
     assert!(stream.read_u8().await.is_err(), "no offer follows a rare call");
 }
 

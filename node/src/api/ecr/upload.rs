@@ -99,6 +99,7 @@ pub(super) async fn initiate_elsewhere(call: &EcrRequest<'_>, body: &Bytes) -> E
 fn upload_failure(call: &EcrRequest<'_>, name: &RepositoryName, error: RegistryError) -> Failure {
     match error {
         RegistryError::Blob(error) => blob_failure(call, name, error),
+        RegistryError::Overloaded => Failure::new(Exception::Throttling, error.to_string()),
         RegistryError::TooFewCopies { copies, zones } => {
             tracing::warn!(copies, zones, "too few copies to accept a blob");
             Failure::new(Exception::Server, "Too few nodes could store a copy of the layer. Try again.")

@@ -128,6 +128,9 @@ impl From<RegistryError> for OciError {
             RegistryError::TooManyRequests(_) => {
                 Self::new(Code::TooManyRequests, error.to_string()).header(header::RETRY_AFTER, "1")
             }
+            RegistryError::Overloaded => {
+                Self::new(Code::TooManyRequests, error.to_string()).header(header::RETRY_AFTER, "5")
+            }
             // The specification knows only 400 and 405 for a deletion that the registry does not support.
             RegistryError::ReferencedByIndex(_) => {
                 Self::new(Code::Unsupported, error.to_string()).header(header::ALLOW, "GET, HEAD, PUT")

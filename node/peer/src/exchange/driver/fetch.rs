@@ -11,7 +11,7 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -87,6 +87,8 @@ pub(super) struct FetchState<S> {
     pub(super) is_awaited: AtomicBool,
     /// See [`Fetch::is_under_way`].
     pub(super) is_under_way: AtomicBool,
+    /// See [`super::Fetches::idle_time`].
+    pub(super) active_at: Mutex<Instant>,
     pub(super) sink: S,
     pub(super) stored: Mutex<LeafSet>,
     /// Notified when a leaf or the piece list was stored.
@@ -134,6 +136,7 @@ impl<S: Sink> FetchState<S> {
             layout: PieceLayout::of(blob.size),
             is_awaited: AtomicBool::new(is_awaited),
             is_under_way: AtomicBool::new(false),
+            active_at: Mutex::new(Instant::now()),
             stored: Mutex::new(sink.leaves()),
             sink,
             arrived: watch::channel(()).0,
@@ -179,6 +182,7 @@ impl<S: Sink> FetchState<S> {
         if check == PieceCheck::Correct {
             self.readers.lock().offer(leaf, bytes, slots);
             self.stored.lock().insert(leaf);
+            *self.active_at.lock() = Instant::now();
             self.arrived.send_replace(());
         }
         Ok(check)

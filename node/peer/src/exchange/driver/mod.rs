@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use proto::blob::BlobCopy;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use proto::upload::UploadId;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -130,6 +131,18 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         let running = self.manager.running.lock();
         let guards = running.values().filter_map(Weak::upgrade).filter(|guard| guard.state.is_running());
         guards.take(limit).map(|guard| guard.state.progress()).collect()
+    }
+
+    /// Returns the time since a running fetch last made progress, or waited behind others that did.
+    pub fn idle_time(&self, digest: Digest, generation: UploadId) -> Option<Duration> {
+        let guard = self.manager.running.lock().get(&(digest, generation))?.upgrade()?;
+        Some(guard.state.active_at.lock().elapsed())
+    }
+
+    /// Counts bytes of a blob that came with a request, and waits until the rate limit allows them.
+    pub async fn count_received(&self, locality: PeerLocality, bytes: u64) {
+        self.manager.count_received(locality, false, bytes);
+        self.manager.bandwidth.received[locality as usize].take(bytes).await;
     }
 
     /// Returns which nodes sent a blob when it was last fetched. Empty if many other blobs were fetched since, or this

@@ -136,6 +136,9 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
         self.session.slow_uplink =
             connect.uplink_node().or(self.session.slow_uplink).filter(|_| self.manager.uplink.is_slow());
         self.state.is_under_way.store(self.session.is_under_way(), Ordering::Relaxed);
+        if self.session.is_progressing(self.started.elapsed()) {
+            *self.state.active_at.lock() = Instant::now();
+        }
     }
 
     async fn plan_delta(&mut self) {

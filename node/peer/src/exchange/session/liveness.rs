@@ -44,6 +44,11 @@ impl Session {
         self.holders.values().any(|holder| holder.liveness.heard_at.is_some())
     }
 
+    /// Whether the holders still send, also if this blob waits behind others.
+    pub(in crate::exchange) fn is_progressing(&self, now: Duration) -> bool {
+        now.saturating_sub(self.progress_at) < SILENCE_TIMEOUT
+    }
+
     /// Returns the silence that is allowed beyond that of a data centre. Over a slow uplink, a change of the holder
     /// wastes many seconds of bytes, and TCP needs half a minute to get over an outage of 20 s.
     pub(super) fn stall_allowance(&self, extra_time: Duration) -> Duration {
