@@ -74,7 +74,7 @@ pub(super) struct Candidates {
     other_homes: usize,
 }
 
-/// What all requests for one copy have in common.
+/// The shared parts of all requests for one copy.
 struct Request<'a> {
     copy: &'a BlobCopy,
     message: CopyRequest,

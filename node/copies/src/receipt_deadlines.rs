@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::upload::UploadId;
 
-/// In log time. The janitor prunes them every minute.
+/// The deadline of each receipt, in log time. The janitor prunes them every minute.
 #[derive(Default)]
 pub struct ReceiptDeadlines(Mutex<HashMap<(Digest, UploadId), u64>>);
 

@@ -54,8 +54,8 @@ pub(super) async fn make_layers_safe(
     Ok(Ok(()))
 }
 
-/// Returns what is not safe among `layers` and the layers below `manifests`. What the repository does not have is left
-/// to apply. The bucket counts also while it fails, so that tags can move during an outage.
+/// Returns the unsafe blobs among `layers` and below `manifests`. Skips blobs that the repository lacks: apply checks
+/// those. A copy in the bucket counts even while the bucket fails, so that tags can move during an outage.
 fn unsafe_layers(
     store: &Store,
     repository: &RepositoryId,

@@ -22,7 +22,7 @@ const MAX_STANDSTILL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct UploadQueues {
-    /// For small and for large uploads.
+    /// The queue of small uploads, then that of large ones.
     queues: [Queue; 2],
     refused: AtomicU64,
 }

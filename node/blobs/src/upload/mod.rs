@@ -118,7 +118,7 @@ impl Upload {
     }
 }
 
-/// An upload that takes no more bytes, and does not count as abandoned. Dropping the value opens it again.
+/// An upload that takes no more bytes, and is never ended as abandoned. Dropping the value opens it again.
 pub struct ClosedUpload(Claim);
 
 impl ClosedUpload {
