@@ -4,6 +4,7 @@
 //! `cluster-core` defines what a command does. Only `storage` names the storage engine. Only `raft`, `storage` and the
 //! parts of `metadata` that drive Raft name openraft.
 
+pub mod documents;
 mod environment;
 pub mod metadata;
 mod raft;

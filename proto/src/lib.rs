@@ -14,6 +14,7 @@ pub mod blob;
 pub mod blob_upload;
 pub mod bucket;
 pub mod bundle;
+pub mod cache_rule;
 pub mod cluster_key;
 pub mod cool_down;
 pub mod credential;

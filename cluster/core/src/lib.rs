@@ -8,6 +8,7 @@
 pub mod access;
 mod codec;
 pub mod command;
+pub mod document;
 pub mod durability;
 pub mod format_level;
 pub mod incarnation;

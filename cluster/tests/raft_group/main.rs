@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
 
 mod damage;
+mod documents;
 mod group;
 mod levels;
 mod metadata;

@@ -3,9 +3,10 @@
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
-use super::page::{Page, first_keys, page};
+use super::page::{Page, Row, filtered_page, first_keys, page};
 use super::records::{ApplyContext, write};
 use super::records::{StateResult, inconsistent, read};
+use crate::document::times::{set_back, times};
 use crate::format_level;
 use crate::key;
 use crate::record::CountRecord;
@@ -45,6 +46,24 @@ pub fn registries<V: View>(view: &V) -> StateResult<Vec<RegistryId>, V> {
         registries.push(registry);
     }
     Ok(registries)
+}
+
+/// Returns the documents that have a time to set back at `now_ms`. Reads all of each kind that has times.
+pub fn dated_after<V: View>(
+    view: &V,
+    registry: &RegistryId,
+    now_ms: u64,
+) -> StateResult<Vec<(RegistryDocument, DocumentId)>, V> {
+    let mut found = Vec::new();
+    for kind in RegistryDocument::ALL.into_iter().filter(|kind| !times(*kind).is_empty()) {
+        let select = |row: Row<'_>| {
+            let is_late = set_back(kind, &row.record::<DocumentRecord, _>()?.text, now_ms).is_some();
+            Ok(if is_late { Some((kind, row.parse()?)) } else { None })
+        };
+        let prefix = key::registry_documents(registry, kind);
+        found.extend(filtered_page(view, &prefix, None::<&[u8]>, usize::MAX, select)?.items);
+    }
+    Ok(found)
 }
 
 /// Returns a number that grows with each change of the recalls, and from [`format_level::KEEPING`] on also with each of
