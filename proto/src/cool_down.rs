@@ -12,11 +12,6 @@ use crate::name::{Reference, RepositoryName};
 
 /// Allowed lengths of a cool-down: an hour to 90 days.
 pub const COOL_DOWN_SECONDS: RangeInclusive<u64> = 3600..=90 * 24 * 3600;
-/// Members of a stored rule. ECR's API has none of them.
-pub const COOL_DOWN_MEMBER: &str = "coolDownSeconds";
-pub const COOL_DOWN_START_MEMBER: &str = "coolDownStartMs";
-pub const NEW_IMAGES_MEMBER: &str = "newImages";
-pub const WHEN_DELETED_MEMBER: &str = "whenDeleted";
 /// Deletions after upstream that one cache makes in a day, before it stops.
 pub const MAX_DAILY_DELETIONS: u32 = 100;
 /// Ends the messages about refusals, which a client of a mirror can avoid.
@@ -88,15 +83,6 @@ pub struct TagWatch {
 impl TagWatch {
     pub fn new(repository: RepositoryName, reference: Reference, used_ms: u64) -> Self {
         Self { repository, reference, used_ms, hold: None, missing_since_ms: None, attached_to: None }
-    }
-
-    /// Reads a stored document. `None`: only a newer release can.
-    pub fn parse(text: &str) -> Option<Self> {
-        serde_json::from_str(text).ok()
-    }
-
-    pub fn text(&self) -> String {
-        serde_json::json!(self).to_string()
     }
 
     /// Notes whether upstream has the reference now.

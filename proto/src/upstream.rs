@@ -3,21 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
-
-use crate::cool_down::{CoolDown, NewImages, WhenDeleted};
+use crate::cache_rule::CacheRule;
+use crate::cool_down::{CoolDown, WhenDeleted};
 use crate::digest::Digest;
 use crate::import::Import;
 use crate::name::RepositoryName;
 use crate::repository_pattern::can_match_a_name;
 use crate::settings::{CreationTemplate, DocumentId, ROOT, matches_wildcards};
 
-/// Member of a stored rule with [`Upstream::tag_ttl`] in seconds. ECR's API has no such member.
-pub const TAG_TTL_MEMBER: &str = "tagTtlSeconds";
-/// Members of a stored rule with the patterns of [`Upstream::is_excluded`]. ECR's API has no such members.
-pub const ALLOW_MEMBER: &str = "allowedRepositories";
-pub const DENY_MEMBER: &str = "deniedRepositories";
-/// Maximum number of patterns in each of these members, and the length of one in bytes.
+/// Maximum number of patterns that a cache allows or denies, and the length of one in bytes.
 const MAX_PATTERNS: usize = 100;
 const MAX_PATTERN: usize = 256;
 /// Registries in which each name has an owner and a slash.
@@ -98,28 +92,11 @@ pub fn check_patterns(patterns: &[String]) -> Result<(), PatternError> {
 #[error("the stored pull-through cache rule is not valid")]
 pub struct StoredRuleError(#[from] serde_json::Error);
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Document {
-    upstream_registry_url: String,
-    upstream_repository_prefix: Option<String>,
-    credential_arn: Option<String>,
-    /// Only Shoal's own API sets this and the following members.
-    tag_ttl_seconds: Option<u64>,
-    #[serde(default)]
-    allowed_repositories: Vec<String>,
-    #[serde(default)]
-    denied_repositories: Vec<String>,
-    cool_down_seconds: Option<u64>,
-    #[serde(default)]
-    cool_down_start_ms: u64,
-    #[serde(default)]
-    new_images: NewImages,
-    #[serde(default)]
-    when_deleted: WhenDeleted,
-}
+impl CacheRule {
+    pub fn url(&self) -> String {
+        upstream_url(&self.upstream_registry_url)
+    }
 
-impl Document {
     /// Returns the prefix of the names in the upstream registry, if there is one.
     fn upstream_prefix(&self) -> Option<&str> {
         let prefix = self.upstream_repository_prefix.as_deref()?.trim_end_matches('/');
@@ -179,12 +156,12 @@ impl Upstream {
         prefix: &DocumentId,
         name: &RepositoryName,
     ) -> Result<Option<Self>, StoredRuleError> {
-        let rule: Document = serde_json::from_str(text)?;
+        let rule: CacheRule = serde_json::from_str(text)?;
         let rest = match prefix.as_str() {
             ROOT => name.as_str(),
             prefix => name.as_str().strip_prefix(prefix).unwrap_or_default().trim_start_matches('/'),
         };
-        let url = upstream_url(&rule.upstream_registry_url);
+        let url = rule.url();
         let upstream_name = match rule.upstream_prefix() {
             Some(prefix) => format!("{prefix}/{rest}"),
             // People omit `library/` in the names of Docker Hub's official images.
@@ -202,21 +179,14 @@ impl Upstream {
         };
         let is_allowed = rule.allowed_repositories.is_empty() || matches(&rule.allowed_repositories);
         let is_excluded = !is_allowed || matches(&rule.denied_repositories);
-        let credential = rule.credential_arn.filter(|arn| !arn.is_empty());
-        let tag_ttl = rule.tag_ttl_seconds.map(Duration::from_secs);
-        let cool_down = rule.cool_down_seconds.map(|seconds| CoolDown {
-            length_ms: seconds.saturating_mul(1000),
-            start_ms: rule.cool_down_start_ms,
-            new_images: rule.new_images,
-        });
         Ok(upstream_name.parse().ok().map(|repository| Self {
             url,
             repository,
-            credential,
-            tag_ttl,
+            credential: rule.credential().map(str::to_owned),
+            tag_ttl: rule.tag_ttl_seconds.map(Duration::from_secs),
             is_excluded,
-            cool_down,
-            when_deleted: rule.when_deleted,
+            cool_down: rule.cool_down(),
+            when_deleted: rule.when_deleted.unwrap_or_default(),
             import: None,
         }))
     }
@@ -232,8 +202,8 @@ impl Upstream {
         name: &RepositoryName,
     ) -> Result<MirrorNames, StoredRuleError> {
         let with_prefix = Self::local_name(text, prefix, host, name)?;
-        let rule: Document = serde_json::from_str(text)?;
-        let url = upstream_url(&rule.upstream_registry_url);
+        let rule: CacheRule = serde_json::from_str(text)?;
+        let url = rule.url();
         let rest = name.as_str().strip_prefix(&format!("{}/", prefix.as_str().trim_end_matches('/')));
         // containerd appends the whole upstream name, so a rule for a part of a registry cannot be used this way.
         let is_whole_name = |rest: &str| rest.contains('/') || !HOSTS_WITH_OWNERS.contains(&host_of(&url));
@@ -254,7 +224,7 @@ impl Upstream {
         host: &str,
         upstream_name: &RepositoryName,
     ) -> Result<Option<RepositoryName>, StoredRuleError> {
-        let rule: Document = serde_json::from_str(text)?;
+        let rule: CacheRule = serde_json::from_str(text)?;
         let rest = match rule.upstream_prefix() {
             Some(prefix) => {
                 upstream_name.as_str().strip_prefix(prefix).and_then(|rest| rest.strip_prefix('/'))
@@ -339,12 +309,10 @@ mod tests {
 
     #[test]
     fn a_denied_pattern_wins_and_both_names_of_an_official_image_match() {
-        let rule = format!(
-            r#"{{"upstreamRegistryUrl": "docker.io", "{ALLOW_MEMBER}": ["library/*", "team/app"],
-                "{DENY_MEMBER}": ["library/python", "ngin*"]}}"#
-        );
+        let rule = r#"{"upstreamRegistryUrl": "docker.io", "allowedRepositories": ["library/*", "team/app"],
+            "deniedRepositories": ["library/python", "ngin*"]}"#;
         let is_excluded = |name: &str| {
-            let upstream = Upstream::read(&rule, &"hub".parse().unwrap(), &name.parse().unwrap());
+            let upstream = Upstream::read(rule, &"hub".parse().unwrap(), &name.parse().unwrap());
             upstream.unwrap().unwrap().is_excluded
         };
         for name in ["hub/alpine", "hub/library/alpine", "hub/team/app"] {
@@ -407,9 +375,9 @@ mod tests {
             assert_eq!(back.flatten().as_deref(), Some(expected), "{rule}");
             assert_eq!(named("other.example"), None, "{rule}");
         }
-        let rule = format!(r#"{{"upstreamRegistryUrl": "quay.io", "{TAG_TTL_MEMBER}": 60}}"#);
+        let rule = r#"{"upstreamRegistryUrl": "quay.io", "tagTtlSeconds": 60}"#;
         let name = "q/app".parse().expect("a name");
-        let upstream = Upstream::read(&rule, &"q".parse().expect("an id"), &name).expect("a rule");
+        let upstream = Upstream::read(rule, &"q".parse().expect("an id"), &name).expect("a rule");
         assert_eq!(upstream.expect("a repository").tag_ttl, Some(Duration::from_secs(60)));
         let ids = |name: &str| -> Vec<String> {
             Upstream::ids_for(&name.parse().expect("a name")).map(|id| id.to_string()).collect()

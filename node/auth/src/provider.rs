@@ -41,6 +41,8 @@ pub struct StoredProvider {
     pub logout_s: Option<u64>,
 }
 
+cluster_core::json_document!(StoredProvider, Provider);
+
 /// This registry as a client of the provider.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ProviderClient {
@@ -98,18 +100,6 @@ impl ProviderCache {
         RegistryId { account: account.clone(), region: self.region.clone() }
     }
 
-    pub(super) fn record(
-        &self,
-        reader: &StateReader,
-        account: &AccountId,
-        name: &ProviderName,
-    ) -> StateResult<Option<(DocumentId, DocumentRecord)>, StateReader> {
-        let Ok(id) = name.as_str().parse() else { return Ok(None) };
-        let record =
-            state::document::document(reader, &self.registry(account), RegistryDocument::Provider, &id)?;
-        Ok(record.map(|record| (id, record)))
-    }
-
     /// A provider that only a newer release can read counts as missing, so that it lets nobody in.
     pub fn find(
         &self,
@@ -117,9 +107,10 @@ impl ProviderCache {
         account: &AccountId,
         name: &ProviderName,
     ) -> StateResult<Option<Arc<Provider>>, StateReader> {
-        Ok(self
-            .record(reader, account, name)?
-            .and_then(|(_, record)| self.parse(account, name.clone(), &record)))
+        let Ok(id) = name.as_str().parse() else { return Ok(None) };
+        let record =
+            state::document::document(reader, &self.registry(account), RegistryDocument::Provider, &id)?;
+        Ok(record.and_then(|record| self.parse(account, name.clone(), &record)))
     }
 
     pub fn all(

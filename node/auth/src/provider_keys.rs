@@ -6,10 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Metadata, ProposeError, ReadError};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand, Response};
-use cluster_core::record::RegistryDocument;
+use cluster::documents::DocumentError;
+use cluster::{Metadata, ReadError};
 use futures::future::BoxFuture;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use macros::boxed;
@@ -22,10 +20,9 @@ use proto::oidc::keys::{KeyMaterial, PublicKey, SignatureAlgorithm};
 use proto::oidc::token::{ProviderToken, quoted};
 use runtime::telemetry::log::error_chain;
 use runtime::telemetry::metrics::Results;
-use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use crate::provider::{Provider, ProviderCache};
+use crate::provider::{Provider, ProviderCache, StoredProvider};
 
 /// Shortest time between two reads that tokens with unknown keys cause at one node (OpenID Connect Core §10.1.1).
 const MIN_READ_INTERVAL: Duration = Duration::from_secs(60);
@@ -36,8 +33,6 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Path at which an edge asks the leader to read the keys. The account, a slash and the provider's name follow.
 pub const READ_KEYS_PATH: &str = "/provider-keys/";
-/// Maximum attempts to store keys in a document that other requests change too.
-const MAX_ATTEMPTS: usize = 5;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SignatureError {
@@ -62,11 +57,7 @@ pub enum KeyReadError {
     )]
     NoClient,
     #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-    #[error("other requests change the provider: try again")]
-    Changed,
+    Store(#[from] DocumentError),
 }
 
 /// The last read that a token with an unknown key has caused.
@@ -264,40 +255,19 @@ impl ProviderKeys {
         endpoints: &Endpoints,
         keys: &[PublicKey],
     ) -> Result<(), KeyReadError> {
-        let Provider { account, name, .. } = provider;
-        for _ in 0..MAX_ATTEMPTS {
-            let Some(current) = self.current(provider)?.filter(|_| self.post.is_none()) else {
-                return Ok(());
-            };
-            if current.stored.keys == keys && current.stored.endpoints.as_ref() == Some(endpoints) {
-                return Ok(());
-            }
-            let record = self
-                .providers
-                .record(&self.metadata.read_local()?, account, name)
-                .map_err(ReadError::from)?;
-            let Some((id, record)) = record else { return Ok(()) };
-            // Members that only a newer release knows stay.
-            let mut members: Map<String, Value> =
-                serde_json::from_str(&record.text).map_err(|_| KeyReadError::Changed)?;
-            members.extend([("keys".to_owned(), json!(keys)), ("endpoints".to_owned(), json!(endpoints))]);
-            let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
-                registry: self.providers.registry(account),
-                kind: RegistryDocument::Provider,
-                id,
-                text: Value::Object(members).to_string(),
-                condition: DocumentCondition::Replace(current.changed_index),
-                jobs: Vec::new(),
-            });
-            if let Response::DocumentStored { .. } =
-                self.metadata.propose(Command::Repository(Box::new(put))).await?
-            {
-                tracing::info!(provider = %name, keys = keys.len(), "stored the changed keys of a provider");
-                return Ok(());
-            }
-            self.metadata.wait_until_current().await?;
+        let (Provider { account, name, stored, .. }, endpoints) = (provider, Some(endpoints.clone()));
+        let Some(id) = name.as_str().parse().ok().filter(|_| self.post.is_none()) else { return Ok(()) };
+        let change = |current: Option<StoredProvider>| {
+            // An operator may have named another issuer meanwhile, or given the keys.
+            let current =
+                current.filter(|current| current.issuer == stored.issuer && current.endpoints.is_some())?;
+            let is_new = current.keys != keys || current.endpoints != endpoints;
+            is_new.then(|| StoredProvider { keys: keys.to_vec(), endpoints: endpoints.clone(), ..current })
+        };
+        if self.metadata.documents(&self.providers.registry(account)).update(&id, change).await?.is_some() {
+            tracing::info!(provider = %name, keys = keys.len(), "stored the changed keys of a provider");
         }
-        Err(KeyReadError::Changed)
+        Ok(())
     }
 }
 

@@ -3,10 +3,9 @@
 
 mod bucket;
 
-use crate::documents::{Document, Fields, Format, Stored, field, stored_as_json};
+use crate::documents::{Fields, Format, Setting, Stored, field};
 use auth::actor::Actor;
 use cluster_core::access::Action;
-use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use outgoing::{Login, Url};
 use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
@@ -32,8 +31,7 @@ const MAX_LENGTH: usize = 8 << 10;
 const INVALID: &str =
     "a credential needs a name, and a user without a colon; each value may have up to 8 KiB";
 
-impl Document for StoredCredential {
-    const KIND: RegistryDocument = RegistryDocument::Credential;
+impl Setting for StoredCredential {
     const NOUN: &'static str = "credential";
     const FIELDS: Fields = &[&[
         field("server", "/server"),
@@ -45,8 +43,6 @@ impl Document for StoredCredential {
     fn compared(&self, _: &DocumentId) -> Value {
         json!({"server": self.server, "user": self.user, "sealed": json!(self)["sealed"], "realm": self.realm})
     }
-
-    stored_as_json!();
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -1,29 +1,27 @@
-//! Typed documents of registries, in which gates, caches, credentials and other settings are stored.
+//! Settings of registries, such as gates, caches and credentials: the documents that operations show and change.
 //!
-//! A type says how its kind is read, checked and written. This module stores it, and knows no kind itself. It does not
-//! authorize: the operation of the topic has done that. Each change of a setting returns what it adds, changes and
-//! drops, and writes that to the audit log.
+//! This module adds checks, limits, dry runs and names to the store in [`cluster::documents`], and knows no kind itself.
+//! It does not authorize: the operation of the topic has done that. Each change of a setting returns what it adds,
+//! changes and drops, and writes that to the audit log.
 
 mod edit;
 mod fields;
 mod patch;
 
 use auth::actor::Actor;
-use cluster_core::command::repository::{
-    DocumentCondition, PutRegistryDocument, RepositoryCommand, RepositoryRefusal,
-};
-use cluster_core::command::{Author, Command, Response};
-use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
+use cluster::documents::{Dates, DocumentError, Replacing};
+use cluster_core::command::Author;
+use cluster_core::document::Document;
+use cluster_core::record::DocumentRecord;
 use cluster_core::state::document;
 use proto::admin::setting::Difference;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde_json::{Map, Value};
 
-use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, DocumentRefusal, Error, Result};
+pub(crate) use cluster::documents::retry;
 pub use edit::Edit;
-pub(crate) use edit::retry;
 pub use fields::{Field, Fields};
 pub(crate) use fields::{Format, compare, field, fingerprint};
 pub(crate) use patch::take_input;
@@ -31,12 +29,11 @@ pub(crate) use patch::take_input;
 /// The members of a JSON object.
 pub type Members = Map<String, Value>;
 
-/// [`Document::FIELDS`] of a setting whose members keep the names that they have in JSON.
+/// [`Setting::FIELDS`] of a setting whose members keep the names that they have in JSON.
 pub(crate) const JSON_FIELDS: Fields = &[&[]];
 
-/// One kind of document.
-pub trait Document: Sized + Send + Sync {
-    const KIND: RegistryDocument;
+/// A document that operations show or change. Lists leave out those that only a newer release can read.
+pub trait Setting: Document {
     /// Name of the kind in messages, such as `gate`.
     const NOUN: &'static str;
     /// Most documents of this kind in a registry. Kinds with a quota are limited by that instead.
@@ -44,56 +41,16 @@ pub trait Document: Sized + Send + Sync {
     /// Empty: changes are not compared, because the document is no setting, or may contain secrets.
     const FIELDS: Fields = &[];
 
-    /// `None`: only a newer release can read it. Lists leave such a document out; it can be replaced or deleted, but
-    /// not changed.
-    fn read(text: &str) -> Option<Self>;
-
-    fn to_text(&self) -> Result<String>;
-
     /// Returns the part of the document that people set. The paths of [`Self::FIELDS`] point into it.
     fn compared(&self, _id: &DocumentId) -> Value {
-        self.to_text().ok().and_then(|text| text.parse().ok()).unwrap_or_default()
+        self.to_text().parse().unwrap_or_default()
     }
 
     /// Fails if the document could never work.
     fn check(&self) -> Result<()> {
         Ok(())
     }
-
-    /// Returns the jobs that exist as long as the document does.
-    fn jobs(&self, _registry: &RegistryId, _id: &DocumentId) -> Vec<Job> {
-        Vec::new()
-    }
 }
-
-/// Implements reading and writing of [`Document`] for a type that is stored as JSON.
-macro_rules! stored_as_json {
-    () => {
-        fn read(text: &str) -> Option<Self> {
-            serde_json::from_str(text).ok()
-        }
-
-        fn to_text(&self) -> $crate::Result<String> {
-            serde_json::to_string(self).map_err($crate::Error::invalid)
-        }
-    };
-}
-
-/// Implements reading and writing of [`Document`] for a wrapper of a text that must stay exactly as it was sent.
-macro_rules! stored_as_text {
-    () => {
-        fn read(text: &str) -> Option<Self> {
-            Some(Self(text.to_owned()))
-        }
-
-        fn to_text(&self) -> $crate::Result<String> {
-            Ok(self.0.clone())
-        }
-    };
-}
-
-pub(crate) use stored_as_json;
-pub(crate) use stored_as_text;
 
 /// A document with its name and times.
 #[derive(Clone, Debug)]
@@ -123,8 +80,8 @@ pub enum Selection {
     },
 }
 
-fn parse<T: Document>(id: DocumentId, record: &DocumentRecord) -> Result<Stored<T>> {
-    let Some(value) = T::read(&record.text) else {
+fn parse<T: Setting>(id: DocumentId, record: &DocumentRecord) -> Result<Stored<T>> {
+    let Some(value) = T::from_text(&record.text) else {
         return Err(refused::<T>(&id, DocumentRefusal::Unreadable));
     };
     Ok(Stored {
@@ -136,16 +93,19 @@ fn parse<T: Document>(id: DocumentId, record: &DocumentRecord) -> Result<Stored<
     })
 }
 
-pub(crate) fn refused<T: Document>(id: &DocumentId, refusal: DocumentRefusal) -> Error {
+pub(crate) fn refused<T: Setting>(id: &DocumentId, refusal: DocumentRefusal) -> Error {
     Error::Document { kind: T::KIND, noun: T::NOUN, id: id.clone(), refusal }
 }
 
-/// Condition that the document was not changed since `previous` was read.
-pub(crate) fn if_unchanged(previous: Option<&DocumentRecord>) -> DocumentCondition {
-    previous.map_or(DocumentCondition::Create, |previous| DocumentCondition::Replace(previous.changed_index))
+pub(crate) fn failed<T: Setting>(id: &DocumentId, error: DocumentError) -> Error {
+    match error {
+        DocumentError::Refused(refusal) => refused::<T>(id, refusal),
+        DocumentError::Read(error) => error.into(),
+        DocumentError::Propose(error) => error.into(),
+    }
 }
 
-fn difference<T: Document>(before: &Value, after: &Value) -> Difference {
+fn difference<T: Setting>(before: &Value, after: &Value) -> Difference {
     if T::FIELDS.is_empty() { Difference::default() } else { compare(T::FIELDS, before, after) }
 }
 
@@ -198,24 +158,30 @@ impl Documents<'_> {
         Self { mode, ..self }
     }
 
-    async fn record<T: Document>(&self, id: &DocumentId) -> Result<Option<DocumentRecord>> {
-        Ok(document::document(&self.control.metadata.read().await?, self.registry, T::KIND, id)?)
+    async fn record<T: Setting>(&self, id: &DocumentId) -> Result<Option<DocumentRecord>> {
+        Ok(self.control.metadata.documents(self.registry).record::<T>(id).await?)
     }
 
-    pub(crate) async fn find<T: Document>(&self, id: &DocumentId) -> Result<Option<Stored<T>>> {
+    /// Fails on an edge, because other nodes would refuse its changes with a less clear message.
+    fn for_changes(&self) -> Result<cluster::documents::Documents<'_>> {
+        self.control.refuse_on_edge()?;
+        Ok(self.control.metadata.documents(self.registry).with_author(self.author.clone()))
+    }
+
+    pub(crate) async fn find<T: Setting>(&self, id: &DocumentId) -> Result<Option<Stored<T>>> {
         self.record::<T>(id).await?.map(|record| parse(id.clone(), &record)).transpose()
     }
 
     /// Like [`Self::find`], but the document must exist.
-    pub(crate) async fn get<T: Document>(&self, id: &DocumentId) -> Result<Stored<T>> {
+    pub(crate) async fn get<T: Setting>(&self, id: &DocumentId) -> Result<Stored<T>> {
         self.find(id).await?.ok_or_else(|| refused::<T>(id, DocumentRefusal::NotFound))
     }
 
-    pub(crate) async fn list<T: Document>(&self) -> Result<Vec<Stored<T>>> {
+    pub(crate) async fn list<T: Setting>(&self) -> Result<Vec<Stored<T>>> {
         Ok(self.page(None, usize::MAX).await?.items)
     }
 
-    pub(crate) async fn page<T: Document>(
+    pub(crate) async fn page<T: Setting>(
         &self,
         after: Option<&DocumentId>,
         limit: usize,
@@ -227,7 +193,7 @@ impl Documents<'_> {
         Ok(DocumentPage { items: items.collect(), next })
     }
 
-    pub(crate) async fn select<T: Document>(&self, selection: Selection) -> Result<DocumentPage<T>> {
+    pub(crate) async fn select<T: Setting>(&self, selection: Selection) -> Result<DocumentPage<T>> {
         let prefixes = match selection {
             Selection::Page { after, limit } => return self.page(after.as_ref(), limit).await,
             Selection::Prefixes(prefixes) => prefixes,
@@ -241,7 +207,7 @@ impl Documents<'_> {
     }
 
     /// Returns `prefix` as it is stored. A prefix means the same with and without a slash at its end.
-    pub(crate) async fn stored_prefix<T: Document>(&self, prefix: &DocumentId) -> Result<DocumentId> {
+    pub(crate) async fn stored_prefix<T: Setting>(&self, prefix: &DocumentId) -> Result<DocumentId> {
         let other = prefix.as_str().strip_suffix('/').map_or_else(|| format!("{prefix}/"), str::to_owned);
         let other: DocumentId = other.parse().map_err(Error::invalid)?;
         let is_other = self.record::<T>(prefix).await?.is_none() && self.record::<T>(&other).await?.is_some();
@@ -249,50 +215,44 @@ impl Documents<'_> {
     }
 
     /// Stores a document that does not exist yet.
-    pub(crate) async fn create<T: Document>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
-        let (text, difference) = (value.to_text()?, difference::<T>(&Value::Null, &value.compared(id)));
-        self.store(id, (value, text), DocumentCondition::Create, difference).await
+    pub(crate) async fn create<T: Setting>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
+        let difference = difference::<T>(&Value::Null, &value.compared(id));
+        self.store(id, value, Replacing::Nothing, difference).await
     }
 
     /// Stores a document in place of whatever has this name.
-    pub(crate) async fn put<T: Document>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
-        let (text, difference) = (value.to_text()?, self.difference_to::<T>(id, &value.compared(id)).await?);
-        self.store(id, (value, text), DocumentCondition::Any, difference).await
+    pub(crate) async fn put<T: Setting>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
+        let difference = self.difference_to::<T>(id, &value.compared(id)).await?;
+        self.store(id, value, Replacing::Anything, difference).await
     }
 
     /// A present document that this release cannot read counts as missing.
-    pub(crate) async fn difference_to<T: Document>(
+    pub(crate) async fn difference_to<T: Setting>(
         &self,
         id: &DocumentId,
         after: &Value,
     ) -> Result<Difference> {
         self.control.refuse_on_edge()?;
-        let present = self.record::<T>(id).await?.and_then(|record| T::read(&record.text));
+        let present = self.record::<T>(id).await?.and_then(|record| T::from_text(&record.text));
         Ok(difference::<T>(&present.map(|present| present.compared(id)).unwrap_or_default(), after))
     }
 
     /// Deletes a document. Returns whether it existed.
-    pub(crate) async fn delete<T: Document>(&self, id: &DocumentId) -> Result<bool> {
+    pub(crate) async fn delete<T: Setting>(&self, id: &DocumentId) -> Result<bool> {
         let difference = self.difference_to::<T>(id, &Value::Null).await?;
         if self.mode == Mode::DryRun {
             return Ok(self.record::<T>(id).await?.is_some());
         }
-        let (registry, kind) = (self.registry.clone(), T::KIND);
-        match self
-            .propose(RepositoryCommand::DeleteRegistryDocument { registry, kind, id: id.clone() })
-            .await?
-        {
-            Response::Deleted => {
-                self.log::<T>(id, &difference, "setting deleted");
-                Ok(true)
-            }
-            Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => Ok(false),
-            _ => Err(UNEXPECTED_RESPONSE),
+        let has_existed =
+            self.for_changes()?.delete::<T>(id).await.map_err(|error| failed::<T>(id, error))?;
+        if has_existed {
+            self.log::<T>(id, &difference, "setting deleted");
         }
+        Ok(has_existed)
     }
 
     /// Deletes a document that must exist, and returns it.
-    pub(crate) async fn take<T: Document>(&self, id: &DocumentId) -> Result<Stored<T>> {
+    pub(crate) async fn take<T: Setting>(&self, id: &DocumentId) -> Result<Stored<T>> {
         let stored = self.get(id).await?;
         if self.delete::<T>(id).await? {
             Ok(stored)
@@ -301,38 +261,26 @@ impl Documents<'_> {
         }
     }
 
-    async fn store<T: Document>(
+    async fn store<T: Setting>(
         &self,
         id: &DocumentId,
-        (value, text): (T, String),
-        condition: DocumentCondition,
+        value: T,
+        replacing: Replacing<'_>,
         difference: Difference,
     ) -> Result<Stored<T>> {
         value.check()?;
         self.check_count::<T>(id).await?;
-        if self.mode == Mode::DryRun {
-            self.control.refuse_on_edge()?;
-            return Ok(Stored { id: id.clone(), value, created_ms: 0, changed_ms: 0, difference });
+        let (documents, mut dates) = (self.for_changes()?, Dates::default());
+        if self.mode == Mode::Store {
+            dates = documents.store(id, &value, replacing).await.map_err(|error| failed::<T>(id, error))?;
+            self.log::<T>(id, &difference, "setting stored");
         }
-        let (registry, jobs) = (self.registry.clone(), value.jobs(self.registry, id));
-        let put = PutRegistryDocument { registry, kind: T::KIND, id: id.clone(), text, condition, jobs };
-        let refusal = match self.propose(RepositoryCommand::PutRegistryDocument(put)).await? {
-            Response::DocumentStored { created_ms, changed_ms } => {
-                self.log::<T>(id, &difference, "setting stored");
-                return Ok(Stored { id: id.clone(), value, created_ms, changed_ms, difference });
-            }
-            Response::RepositoryRefused(RepositoryRefusal::DocumentExists) => DocumentRefusal::Exists,
-            Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => DocumentRefusal::NotFound,
-            Response::RepositoryRefused(RepositoryRefusal::DocumentTooLong) => DocumentRefusal::TooLong,
-            Response::RepositoryRefused(RepositoryRefusal::LimitReached) => DocumentRefusal::LimitReached,
-            Response::RepositoryRefused(_) => DocumentRefusal::Changed,
-            _ => return Err(UNEXPECTED_RESPONSE),
-        };
-        Err(refused::<T>(id, refusal))
+        let Dates { created_ms, changed_ms } = dates;
+        Ok(Stored { id: id.clone(), value, created_ms, changed_ms, difference })
     }
 
     /// Fails if there is no room for a document with this name. Requests at the same moment may exceed the limit.
-    async fn check_count<T: Document>(&self, id: &DocumentId) -> Result<()> {
+    async fn check_count<T: Setting>(&self, id: &DocumentId) -> Result<()> {
         if T::MAX_COUNT == usize::MAX {
             return Ok(());
         }
@@ -345,18 +293,7 @@ impl Documents<'_> {
         Ok(())
     }
 
-    async fn propose(&self, command: RepositoryCommand) -> Result<Response> {
-        self.control.propose(Command::Repository(Box::new(command)).with_author(&self.author)).await
-    }
-
-    /// Logs a new document that the data plane has stored.
-    pub(crate) fn log_created<T: Document>(&self, id: &DocumentId, value: &T) -> Difference {
-        let difference = difference::<T>(&Value::Null, &value.compared(id));
-        self.log::<T>(id, &difference, "setting stored");
-        difference
-    }
-
-    fn log<T: Document>(&self, id: &DocumentId, difference: &Difference, message: &str) {
+    fn log<T: Setting>(&self, id: &DocumentId, difference: &Difference, message: &str) {
         let (registry, by) = (self.registry, &self.author.name);
         tracing::info!(%registry, kind = T::NOUN, name = %id, by, "{message}");
         if let Some(actor) = self.actor {

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use auth::AuthError;
 use auth::actor::{AccessError, MissingPermission};
+use cluster::documents::{Conflict, DocumentError, DocumentRefusal};
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::command::{Limit, PrincipalRefusal, RepositoryRefusal, ResourceKind};
 use cluster_core::record::RegistryDocument;
@@ -44,7 +45,7 @@ pub enum Error {
     NoImage,
     #[error("the repository {name} {}", repository_obstacle(*.refusal))]
     Repository { name: RepositoryName, refusal: RepositoryRefusal },
-    #[error("{}", .refusal.message(.noun))]
+    #[error("{}", document_message(*.refusal, .noun))]
     Document { kind: RegistryDocument, noun: &'static str, id: DocumentId, refusal: DocumentRefusal },
     #[error("the lifecycle policy is not valid: {0}")]
     LifecyclePolicy(#[from] LifecyclePolicyError),
@@ -65,29 +66,24 @@ pub enum Error {
     Unavailable(&'static str),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DocumentRefusal {
-    Exists,
-    NotFound,
-    TooLong,
-    /// The registry has as many of this kind as its quota allows.
-    LimitReached,
-    /// Other requests have changed it too often meanwhile.
-    Changed,
-    /// A newer release has written it.
-    Unreadable,
+fn document_message(refusal: DocumentRefusal, noun: &str) -> String {
+    use DocumentRefusal::{Changed, Exists, LimitReached, NotFound, NotSupportedYet, TooLong, Unreadable};
+    match refusal {
+        Exists => format!("this {noun} exists already: remove it first, or choose another name"),
+        NotFound => format!("there is no such {noun}"),
+        TooLong => format!("the {noun} is too long: remove what it no longer needs"),
+        LimitReached => format!("the quota allows no further {noun}: see `shoal quota list`"),
+        Changed => format!("another request has changed the {noun} meanwhile: try again"),
+        Unreadable => format!("a newer release has written this {noun}: remove it first"),
+        NotSupportedYet => {
+            format!("some nodes cannot store a {noun}: update those that `shoal status` names")
+        }
+    }
 }
 
-impl DocumentRefusal {
-    fn message(self, noun: &str) -> String {
-        match self {
-            Self::Exists => format!("this {noun} exists already: remove it first, or choose another name"),
-            Self::NotFound => format!("there is no such {noun}"),
-            Self::TooLong => format!("the {noun} is too long: remove what it no longer needs"),
-            Self::LimitReached => format!("the quota allows no further {noun}: see `shoal quota list`"),
-            Self::Changed => format!("another request has changed the {noun} meanwhile: try again"),
-            Self::Unreadable => format!("a newer release has written this {noun}: remove it first"),
-        }
+impl Conflict for Error {
+    fn is_conflict(&self) -> bool {
+        matches!(self, Self::Document { refusal: DocumentRefusal::Changed, .. })
     }
 }
 
@@ -272,6 +268,17 @@ impl From<CredentialError> for Error {
     fn from(error: CredentialError) -> Self {
         tracing::warn!(reason = %error_chain(&error), "secret not encrypted");
         Self::Unavailable("the secret cannot be encrypted now: is a majority of the voters up?")
+    }
+}
+
+/// For documents that are no settings, and so have no name for users.
+impl From<DocumentError> for Error {
+    fn from(error: DocumentError) -> Self {
+        match error {
+            DocumentError::Refused(refusal) => Self::conflict(refusal),
+            DocumentError::Read(error) => error.into(),
+            DocumentError::Propose(error) => error.into(),
+        }
     }
 }
 

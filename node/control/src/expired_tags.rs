@@ -5,6 +5,7 @@
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::Command;
+use cluster_core::document::{self, ImportRecord};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
@@ -13,8 +14,6 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use store::{RegistryResult as Result, Removed, propose_all};
 use upstream::imports_of;
-
-use crate::records;
 
 /// Author of the changes that the job of a lifecycle policy makes.
 pub(crate) const LIFECYCLE_AUTHOR: &str = "lifecycle";
@@ -30,7 +29,11 @@ pub(crate) async fn record(metadata: &Metadata, id: &RepositoryId, removed: &Rem
             let known = records.tag(&reader, tag)?;
             if known.here.is_none() && known.imported == Some(digest) {
                 let number = last_move(&reader, id, tag)?.map_or(0, |(number, _)| number);
-                commands.push(records::put(&id.registry, KIND, records.expired_id(tag), number.to_string()));
+                commands.push(document::put(
+                    &id.registry,
+                    &records.expired_id(tag),
+                    &ImportRecord(number.to_string()),
+                ));
             }
         }
     }
@@ -62,7 +65,10 @@ impl ExpiredTags<'_> {
             outdated.extend(expired.map(|_| self.records.id(&Reference::Tag(tag.clone()))));
             outdated.extend(self.recorded_event(tag)?.map(|_| self.records.expired_id(tag)));
         }
-        Ok(outdated.into_iter().map(|id| records::deletion(&self.id.registry, KIND, id)).collect())
+        Ok(outdated
+            .into_iter()
+            .map(|id| document::deletion::<ImportRecord>(&self.id.registry, &id))
+            .collect())
     }
 
     /// Whether a tag was deleted, and neither by a rule nor by the import, whose events have `import_author`.

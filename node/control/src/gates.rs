@@ -94,7 +94,7 @@ async fn change(
         let edit = documents.edit(&id).await?;
         let gate = with_defaults(new_gate(&edit)?)?;
         let warning = check_data(control, &gate).await?;
-        Ok((edit.store(gate).await?.difference, warning))
+        Ok::<_, Error>((edit.store(gate).await?.difference, warning))
     })
     .await?;
     difference.notes = unmatched::notes(control, actor, &registry, &[pattern]);

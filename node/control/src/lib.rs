@@ -77,8 +77,9 @@ use store::quota::exceeded_quota;
 use tokio_util::task::TaskTracker;
 use upstream::Upstreams;
 
+pub use cluster::documents::DocumentRefusal;
 use error::UNEXPECTED_RESPONSE;
-pub use error::{DocumentRefusal, Error, Result};
+pub use error::{Error, Result};
 use recent::RecentResult;
 
 /// Services and settings of the node that operations use.

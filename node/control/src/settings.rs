@@ -1,7 +1,7 @@
 //! The account settings of a registry, as ECR has them.
 
 use auth::actor::Actor;
-use cluster_core::record::RegistryDocument;
+use cluster_core::json_document;
 use macros::boxed;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
@@ -9,7 +9,7 @@ use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use store::account_setting::{ACCOUNT_SETTINGS, AccountSettings};
 
-use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
+use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::{Control, Error, Result};
 
 #[derive(Serialize, Deserialize)]
@@ -17,12 +17,11 @@ struct AccountSetting {
     value: String,
 }
 
-impl Document for AccountSetting {
-    const KIND: RegistryDocument = RegistryDocument::AccountSetting;
+json_document!(AccountSetting, AccountSetting);
+
+impl Setting for AccountSetting {
     const NOUN: &'static str = "account setting";
     const FIELDS: Fields = JSON_FIELDS;
-
-    stored_as_json!();
 }
 
 /// Returns the name of a setting's document, and its allowed values.

@@ -333,6 +333,10 @@ fn print_address(config: &Config, address: SocketAddr, certificate: Option<&Node
 mod answers;
 
 #[cfg(test)]
+#[path = "documents_test.rs"]
+mod documents;
+
+#[cfg(test)]
 #[path = "one_node_test.rs"]
 mod one_node;
 

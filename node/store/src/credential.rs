@@ -42,6 +42,8 @@ pub enum CredentialError {
     Registry(#[from] RegistryError),
 }
 
+cluster_core::json_document!(StoredCredential, Credential);
+
 impl StoredCredential {
     pub(super) fn read(text: &str) -> Result<Self> {
         serde_json::from_str(text).map_err(|_| RegistryError::Unexpected)

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use blobs::BlobError;
+use cluster::documents::{DocumentError, DocumentRefusal};
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
 use peer::exchange::FetchError;
@@ -81,6 +82,8 @@ pub enum RegistryError {
     /// The outbox of this edge cannot be read.
     #[error(transparent)]
     Outbox(#[from] OutboxError),
+    #[error("a document could not be stored")]
+    Document(#[source] DocumentRefusal),
     /// The state machine returned the response of another command.
     #[error("unexpected response of the state machine")]
     Unexpected,
@@ -89,6 +92,16 @@ pub enum RegistryError {
 impl From<StateError<StorageError>> for RegistryError {
     fn from(error: StateError<StorageError>) -> Self {
         Self::Read(error.into())
+    }
+}
+
+impl From<DocumentError> for RegistryError {
+    fn from(error: DocumentError) -> Self {
+        match error {
+            DocumentError::Refused(refusal) => Self::Document(refusal),
+            DocumentError::Read(error) => error.into(),
+            DocumentError::Propose(error) => error.into(),
+        }
     }
 }
 

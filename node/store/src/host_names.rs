@@ -3,18 +3,16 @@
 //!
 //! The list is an account setting of the default registry, which older releases store and ignore.
 
+use cluster::documents::Replacing;
 use cluster::{Metadata, StateReader};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
-use cluster_core::command::{Command, Response};
-use cluster_core::record::RegistryDocument;
+use cluster_core::document::Document as _;
 use cluster_core::state;
 use macros::boxed;
 use proto::settings::{DocumentId, matches_wildcards};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{RegistryError, Result};
 
-const KIND: RegistryDocument = RegistryDocument::AccountSetting;
 const SETTING: &str = "SHOAL_HOST_NAMES";
 const MAX_NAMES: usize = 100;
 /// Maximum length of a name with its port, and with an account and a region before it.
@@ -35,6 +33,13 @@ pub enum HostNameError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostNames(Vec<String>);
 
+#[derive(Serialize, Deserialize)]
+struct StoredNames {
+    names: Vec<String>,
+}
+
+cluster_core::json_document!(StoredNames, AccountSetting);
+
 impl HostNames {
     pub fn parse(names: &[String]) -> Result<Self, HostNameError> {
         if names.len() > MAX_NAMES {
@@ -51,33 +56,21 @@ impl HostNames {
 
     pub fn read(reader: &StateReader) -> Result<Self> {
         let Some(cluster) = state::cluster::cluster(reader)? else { return Ok(Self::default()) };
-        let Some(stored) = state::document::document(reader, &cluster.registry, KIND, &setting()?)? else {
+        let Some(stored) =
+            state::document::document(reader, &cluster.registry, StoredNames::KIND, &setting()?)?
+        else {
             return Ok(Self::default());
         };
-        let mut document: Value =
-            serde_json::from_str(&stored.text).map_err(|_| RegistryError::Unexpected)?;
-        serde_json::from_value(document["names"].take()).map(Self).map_err(|_| RegistryError::Unexpected)
+        Ok(Self(StoredNames::from_text(&stored.text).ok_or(RegistryError::Unexpected)?.names))
     }
 
     /// Replaces the cluster's list.
     #[boxed]
     pub async fn store(&self, metadata: &Metadata) -> Result<()> {
         let cluster = state::cluster::cluster(&metadata.read().await?)?.ok_or(RegistryError::Unexpected)?;
-        let put = PutRegistryDocument {
-            registry: cluster.registry,
-            kind: KIND,
-            id: setting()?,
-            text: json!({ "names": self.0 }).to_string(),
-            condition: DocumentCondition::Any,
-            jobs: Vec::new(),
-        };
-        match metadata
-            .propose(Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put))))
-            .await?
-        {
-            Response::DocumentStored { .. } => Ok(()),
-            _ => Err(RegistryError::Unexpected),
-        }
+        let names = StoredNames { names: self.0.clone() };
+        metadata.documents(&cluster.registry).store(&setting()?, &names, Replacing::Anything).await?;
+        Ok(())
     }
 
     /// Adds the names of `others`.

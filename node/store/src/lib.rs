@@ -150,6 +150,12 @@ impl Store {
         &self.metadata
     }
 
+    /// Returns the registry that has the settings of the cluster as a whole.
+    pub fn default_registry(&self) -> Result<RegistryId> {
+        let cluster = state::cluster::cluster(&self.metadata.read_local()?)?;
+        Ok(cluster.ok_or(RegistryError::Unexpected)?.registry)
+    }
+
     pub fn blobs(&self) -> &BlobStore {
         &self.blobs
     }

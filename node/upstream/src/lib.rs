@@ -72,7 +72,7 @@ pub use mirror::MirrorTarget;
 pub use prefetch::UpstreamSelection;
 pub use read::Reading;
 pub use referrers::revalidate;
-pub use rule::{CacheRuleError, RuleTimes};
+pub use rule::CacheRuleError;
 pub use runner::{ReadOptions, Resolved};
 use running::{Part, RunningFetches};
 pub use server::Server;

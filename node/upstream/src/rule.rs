@@ -1,24 +1,13 @@
-//! Pull-through cache rules: they define which repositories cache images of which upstream registry.
-//!
-//! All APIs create rules here. The text of a rule is the input of ECR's `CreatePullThroughCacheRule`.
+//! Checks the upstream registry and the credential of a pull-through cache rule.
 
-use cluster_core::command::repository::{
-    DocumentCondition, PutRegistryDocument, RepositoryCommand, RepositoryRefusal,
-};
-use cluster_core::command::{Command, Response};
-use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use outgoing::Url;
+use proto::cache_rule::CacheRule;
 use proto::identity::RegistryId;
-use proto::settings::DocumentId;
-use proto::upstream::upstream_url;
-use serde_json::{Map, Value};
 use store::account_setting::account_settings;
 use store::credential::CredentialError;
 use store::error::RegistryError;
 use store::{Store, credential};
-
-use crate::assignment::{drop_outdated_pending_tags, settle_cached_content};
 
 /// Upstream registries by the name that ECR's API gives them, with their hosts; `*` stands for a part of a host name.
 const UPSTREAMS: [(&str, &str); 9] = [
@@ -51,25 +40,16 @@ pub enum CacheRuleError {
     Registry(#[from] RegistryError),
 }
 
-/// Times of a stored rule, in milliseconds since 1970.
-pub struct RuleTimes {
-    pub created_ms: u64,
-    pub changed_ms: u64,
-}
-
-/// Creates a rule for the repositories below `prefix`. `members`: the input of ECR's operation without the prefix;
-/// the name of a known upstream registry is added to it.
+/// Checks a new rule. Adds ECR's name of its upstream registry, if that has one.
 #[boxed]
-pub async fn create_cache_rule(
+pub async fn check_new_rule(
     store: &Store,
     registry_id: &RegistryId,
-    prefix: &DocumentId,
-    members: &mut Map<String, Value>,
-) -> Result<RuleTimes, CacheRuleError> {
-    let text = |name: &str| members.get(name).and_then(Value::as_str);
-    let url = upstream_url(text("upstreamRegistryUrl").unwrap_or_default());
+    rule: &mut CacheRule,
+) -> Result<(), CacheRuleError> {
+    let url = rule.url();
     let host = url.strip_prefix("https://").unwrap_or(&url);
-    let (known, named) = (known_upstream(host), text("upstreamRegistry"));
+    let (known, named) = (known_upstream(host), rule.upstream_registry.as_deref());
     // ECR caches the known registries only.
     let is_supported = match known {
         Some(known) => named.is_none_or(|named| named == known),
@@ -78,29 +58,11 @@ pub async fn create_cache_rule(
     if !is_supported {
         return Err(CacheRuleError::UnsupportedUpstream(host.to_owned()));
     }
-    if let Some(arn) = text("credentialArn").filter(|arn| !arn.is_empty()) {
+    if let Some(arn) = rule.credential() {
         check_cache_credential(store, registry_id, &url, arn).await?;
     }
-    members.extend(known.map(|known| ("upstreamRegistry".to_owned(), known.into())));
-    settle_cached_content(store, registry_id, prefix).await?;
-    let put = PutRegistryDocument {
-        registry: registry_id.clone(),
-        kind: RegistryDocument::PullThroughCacheRule,
-        id: prefix.clone(),
-        text: Value::Object(members.clone()).to_string(),
-        condition: DocumentCondition::Create,
-        jobs: Vec::new(),
-    };
-    let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
-    match store.metadata().propose(command).await.map_err(RegistryError::from)? {
-        Response::DocumentStored { created_ms, changed_ms } => {
-            drop_outdated_pending_tags(store).await?;
-            Ok(RuleTimes { created_ms, changed_ms })
-        }
-        Response::RepositoryRefused(RepositoryRefusal::DocumentExists) => Err(CacheRuleError::Exists),
-        Response::RepositoryRefused(RepositoryRefusal::LimitReached) => Err(CacheRuleError::Limit),
-        _ => Err(RegistryError::Unexpected.into()),
-    }
+    rule.upstream_registry = known.map(str::to_owned);
+    Ok(())
 }
 
 /// Refuses a credential that does not exist or belongs to another server than the one at `url`.

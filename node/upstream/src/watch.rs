@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use cluster::StateReader;
 use cluster_core::command::repository::DocumentCondition;
 use cluster_core::command::{ImageCommand, Response};
+use cluster_core::document::Document as _;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::cool_down::{held_at, is_new};
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
@@ -22,7 +23,7 @@ use proto::upstream::Upstream;
 use runtime::telemetry::log::error_chain;
 use store::Store;
 use store::cache_rule::cache_author;
-use store::error::{RegistryError, Result};
+use store::error::Result;
 use store::propose::propose;
 use store::recall::recall_of_image;
 
@@ -30,8 +31,6 @@ use crate::server;
 use crate::{UpstreamError, Upstreams, missing, unless_recalled};
 
 const KIND: RegistryDocument = RegistryDocument::TagWatch;
-/// Attempts to change a document that other nodes change too.
-const MAX_ATTEMPTS: usize = 10;
 const PAGE_SIZE: usize = 50;
 
 #[derive(Default)]
@@ -59,7 +58,7 @@ pub fn visit_watches(
         let page = state::document::documents(reader, registry, KIND, after.as_ref(), PAGE_SIZE)?;
         after = page.items.last().map(|(id, _)| id.clone());
         for (id, document) in page.items {
-            if let Some(watch) = TagWatch::parse(&document.text) {
+            if let Some(watch) = TagWatch::from_text(&document.text) {
                 visit(
                     id,
                     RepositoryId { registry: registry.clone(), name: watch.repository.clone() },
@@ -82,7 +81,8 @@ pub(super) async fn store_watch(
     condition: DocumentCondition,
 ) -> Result<bool> {
     let before = self::watch(upstreams.store(), repository, &watch.reference)?;
-    if !propose_watch(upstreams.store(), repository, watch, condition).await? {
+    let response = propose(upstreams.store(), tag_watch::command(repository, watch, condition)).await?;
+    if !matches!(response, Response::DocumentStored { .. }) {
         return Ok(false);
     }
     if let (Reference::Tag(tag), Some(cool_down)) = (&watch.reference, upstream.cool_down)
@@ -91,18 +91,6 @@ pub(super) async fn store_watch(
         announce(upstreams, repository, tag, cool_down, before.hold_of(cool_down), hold).await;
     }
     Ok(true)
-}
-
-async fn propose_watch(
-    store: &Store,
-    id: &RepositoryId,
-    watch: &TagWatch,
-    condition: DocumentCondition,
-) -> Result<bool> {
-    Ok(matches!(
-        propose(store, tag_watch::command(id, watch, condition)).await?,
-        Response::DocumentStored { .. }
-    ))
 }
 
 /// Logs a release, and adds an event for an image that begins to wait.
@@ -139,15 +127,7 @@ async fn announce(
 
 /// Returns a watch by this node's state, or an empty one.
 pub fn watch(store: &Store, repository: &RepositoryId, reference: &Reference) -> Result<TagWatch> {
-    Ok(read_watch(store, repository, reference)?.0)
-}
-
-fn read_watch(
-    store: &Store,
-    repository: &RepositoryId,
-    reference: &Reference,
-) -> Result<(TagWatch, DocumentCondition)> {
-    Ok(tag_watch::watch(&store.metadata().read_local()?, repository, reference, store.clock().now_ms())?)
+    Ok(tag_watch::watch(&store.metadata().read_local()?, repository, reference, store.clock().now_ms())?.0)
 }
 
 /// Changes a watch, and returns it. Stores nothing if it stays the same.
@@ -158,16 +138,21 @@ pub async fn update_watch(
     reference: &Reference,
     change: &(dyn Fn(&mut TagWatch) + Sync),
 ) -> Result<TagWatch> {
-    for _ in 0..MAX_ATTEMPTS {
-        let (before, condition) = read_watch(store, repository, reference)?;
+    let changed = |before: &TagWatch| {
         let mut watch = before.clone();
         change(&mut watch);
-        if watch == before || propose_watch(store, repository, &watch, condition).await? {
-            return Ok(watch);
-        }
-        store.metadata().wait_until_current().await?;
+        watch
+    };
+    // Most checks find nothing new, and need not ask the leader.
+    let local = watch(store, repository, reference)?;
+    if changed(&local) == local {
+        return Ok(local);
     }
-    Err(RegistryError::Unexpected)
+    let empty = TagWatch::new(repository.name.clone(), reference.clone(), store.clock().now_ms());
+    let change = |stored: Option<TagWatch>| Some(changed(stored.as_ref().unwrap_or(&empty)));
+    let (documents, id) =
+        (store.metadata().documents(&repository.registry), tag_watch::id_of(repository, reference));
+    Ok(documents.update(&id, change).await?.unwrap_or(empty))
 }
 
 /// Records whether upstream has a cached tag or digest. Returns the time of the first 404 since it last had it.

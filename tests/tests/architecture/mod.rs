@@ -2,6 +2,7 @@
 //! and the licences of all dependencies.
 
 mod advice;
+mod document_times;
 mod module_order;
 mod wall_clock;
 
@@ -154,6 +155,17 @@ fn nothing_removes_an_image_past_the_reasons_to_keep() {
         );
     }
     assert!(wrong.is_empty(), "use `store::removal::remove`: {wrong:#?}");
+}
+
+#[test]
+fn documents_are_stored_only_with_their_type() {
+    let mut files = code_below("node");
+    files.retain(|(_, code)| code.contains("PutRegistryDocument") || code.contains("DeleteRegistryDocument"));
+    let files: Vec<_> = files.into_iter().map(|(file, _)| file).collect();
+    assert!(
+        files.is_empty(),
+        "use `cluster::documents`, or a command of `cluster_core::document`: {files:#?}"
+    );
 }
 
 #[test]

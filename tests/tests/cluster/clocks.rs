@@ -56,6 +56,10 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     assert_eq!(days_ahead(nodes[0], "second"), 365);
     let key = SigningClient::new(&shoal(nodes[0], "access-key create"));
     let session = key.with_clock_ahead(Duration::from_secs(365 * 86_400)).session(nodes[0].host());
+    shoal(nodes[0], &format!("backup schedule {} --yes", folder.path().display()));
+    let last_backup = || shoal(nodes[0], "backup status")["last"].clone();
+    wait_until("a backup", CLUSTER_TIMEOUT, || last_backup().is_object());
+    let late_backup = last_backup();
     set_all("+0");
     wait_for_problem(nodes[0], "time-ahead");
     shoal(nodes[0], "gc run");
@@ -65,6 +69,10 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     assert_eq!(problem(nodes[0], "time-ahead"), None);
     wait_for_status(200);
     assert_eq!(days_ahead(nodes[2], "third"), 0);
+    assert!(last_backup()["time_ms"].as_u64() < Some((now_s() + 3600) * 1000));
+    wait_until("a backup with the right name", CLUSTER_TIMEOUT, || {
+        last_backup()["name"] != late_backup["name"]
+    });
     // It would otherwise last for a year.
     session.call_sts(nodes[1].host(), "Action=GetCallerIdentity").assert_status(400);
     assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_null());

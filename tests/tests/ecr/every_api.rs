@@ -243,8 +243,10 @@ fn a_cache_takes_its_own_login_with_it_and_is_read_through_every_api() {
     let delete = |prefix| {
         signed.call(node.host(), "DeletePullThroughCacheRule", &json!({ "ecrRepositoryPrefix": prefix }))
     };
+    command_output(&node, DEFAULT_ACCOUNT, &["cache", "update", "own", "--cool-down", "1h"]);
     for prefix in ["hub", "own"] {
-        delete(prefix).assert_status(200);
+        let deleted = delete(prefix);
+        assert!(!deleted.assert_status(200).text().contains("coolDown"), "ECR's API has no such member");
     }
     assert_eq!((credentials().as_array().map(Vec::len), &credentials()[0]["name"]), (Some(1), &json!(name)));
     assert_eq!(error_type(&delete("hub")), "400 PullThroughCacheRuleNotFoundException");

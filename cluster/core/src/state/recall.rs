@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use proto::cool_down::COOL_DOWN_MEMBER;
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 
@@ -23,10 +22,9 @@ pub fn recalls<V: View>(view: &V) -> StateResult<Vec<(Digest, DocumentRecord)>, 
 
 /// Whether there is a recall, or a cache with a cool-down.
 pub(super) fn is_in_use<V: View>(view: &V) -> StateResult<bool, V> {
-    let member = format!("\"{COOL_DOWN_MEMBER}\":");
     for registry in registries(view)? {
         let caches = documents(view, &registry, RegistryDocument::PullThroughCacheRule, None, usize::MAX)?;
-        if caches.items.iter().any(|(_, rule)| rule.text.contains(&member)) {
+        if caches.items.iter().any(|(_, rule)| rule.text.contains("\"coolDownSeconds\":")) {
             return Ok(true);
         }
     }

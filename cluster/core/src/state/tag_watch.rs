@@ -8,8 +8,9 @@ use proto::settings::DocumentId;
 
 use super::document::{document, documents};
 use super::records::{StateResult, inconsistent};
-use crate::command::repository::{DocumentCondition, PutRegistryDocument};
-use crate::command::{Command, RepositoryCommand};
+use crate::command::Command;
+use crate::command::repository::DocumentCondition;
+use crate::document::{Document as _, put_if};
 use crate::key::{self, RepositoryId};
 use crate::record::RegistryDocument;
 use crate::view::View;
@@ -28,7 +29,7 @@ fn document_id(hashes: &str) -> DocumentId {
     hashes.parse().unwrap_or_else(|_| DocumentId::singleton())
 }
 
-fn id_of(id: &RepositoryId, reference: &Reference) -> DocumentId {
+pub fn id_of(id: &RepositoryId, reference: &Reference) -> DocumentId {
     document_id(&format!("{}/{}", hash(&id.name), hash(reference)))
 }
 
@@ -44,7 +45,10 @@ pub fn watch<V: View>(
         return Ok((TagWatch::new(id.name.clone(), reference.clone(), now_ms), DocumentCondition::Create));
     };
     let invalid = || inconsistent(key::registry_document(&id.registry, KIND, &name), "the watch is invalid");
-    Ok((TagWatch::parse(&stored.text).ok_or_else(invalid)?, DocumentCondition::Replace(stored.changed_index)))
+    Ok((
+        TagWatch::from_text(&stored.text).ok_or_else(invalid)?,
+        DocumentCondition::Replace(stored.changed_index),
+    ))
 }
 
 /// Whether one of the first [`MAX_SEARCHED`] watches of a repository meets a condition.
@@ -58,7 +62,11 @@ pub fn has_watch<V: View>(
     for _ in 0..MAX_SEARCHED / PAGE_SIZE {
         let mut own = documents(view, &id.registry, KIND, Some(&after), PAGE_SIZE)?.items;
         own.retain(|(name, _)| name.as_str().starts_with(&prefix));
-        if own.iter().filter_map(|(_, stored)| TagWatch::parse(&stored.text)).any(|watch| is_wanted(&watch)) {
+        if own
+            .iter()
+            .filter_map(|(_, stored)| TagWatch::from_text(&stored.text))
+            .any(|watch| is_wanted(&watch))
+        {
             return Ok(true);
         }
         let Some((last, _)) = own.pop() else { break };
@@ -69,7 +77,5 @@ pub fn has_watch<V: View>(
 
 /// Returns the command that stores a watch.
 pub fn command(id: &RepositoryId, watch: &TagWatch, condition: DocumentCondition) -> Command {
-    let (registry, id, text) = (id.registry.clone(), id_of(id, &watch.reference), watch.text());
-    let put = PutRegistryDocument { registry, kind: KIND, id, text, condition, jobs: Vec::new() };
-    Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)))
+    put_if(&id.registry, &id_of(id, &watch.reference), watch, condition)
 }

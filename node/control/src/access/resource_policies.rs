@@ -4,10 +4,11 @@ use auth::actor::Actor;
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::{RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Entity, EntityKind, RegistryDocument, RepositoryDocument};
+use cluster_core::record::{Entity, EntityKind, RepositoryDocument};
 use cluster_core::state;
 use cluster_core::state::delegation::outlasts_grants;
 use cluster_core::state::principal::role;
+use cluster_core::text_document;
 use macros::boxed;
 use proto::arn::{PrincipalArn, SessionName};
 use proto::ecr::OperationName as Ecr;
@@ -20,21 +21,20 @@ use serde_json::Value;
 use store::account_setting::AccountSettings;
 
 use super::delegation::Delegation;
-use crate::documents::{Document, Fields, JSON_FIELDS, Members, stored_as_text};
+use crate::documents::{Fields, JSON_FIELDS, Members, Setting};
 use crate::names::read_repository;
 use crate::{Control, Error, Result};
 
 /// Name of a policy in errors about it.
 const MEMBER: &str = "PolicyText";
 
-struct RegistryPolicy(String);
+pub(super) struct RegistryPolicy(pub(super) String);
 
-impl Document for RegistryPolicy {
-    const KIND: RegistryDocument = RegistryDocument::Policy;
+text_document!(RegistryPolicy, Policy);
+
+impl Setting for RegistryPolicy {
     const NOUN: &'static str = "registry policy";
     const FIELDS: Fields = JSON_FIELDS;
-
-    stored_as_text!();
 }
 
 /// Refuses an invalid policy, with the reason. ECR only says "Invalid repository policy provided", and Terraform

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use auth::actor::Actor;
 use cluster_core::access::Action;
-use cluster_core::command::Response;
-use cluster_core::record::RegistryDocument;
+use cluster_core::document;
 use cluster_core::{format_level, state};
 use macros::boxed;
 use member::keyring::{KeyringError, MAX_KEYS};
@@ -14,7 +13,7 @@ use proto::admin::encryption_keys::{EncryptionKey, EncryptionKeys, KeyRotation};
 use proto::secret::SecretKind;
 
 use super::stored_secrets::{self, StoredSecret};
-use crate::{Control, Error, Result, records};
+use crate::{Control, Error, Result};
 
 /// Maximum number of passes in which a rotation searches for secrets with an older key.
 const MAX_PASSES: usize = 5;
@@ -108,6 +107,11 @@ async fn was_interrupted(control: &Control, newest: u32) -> Result<bool> {
     Ok(false)
 }
 
+/// Its id is the number of the key, and its text is empty.
+struct RetiredKey(String);
+
+cluster_core::text_document!(RetiredKey, RetiredKey);
+
 /// Retires the oldest key that no secret needs, if the nodes can take no further one.
 async fn make_room(control: &Control) -> Result<()> {
     let held = control.store.outbound().secrets.key_numbers();
@@ -121,9 +125,7 @@ async fn make_room(control: &Control) -> Result<()> {
         return Ok(());
     };
     let id = oldest.to_string().parse().map_err(Error::invalid)?;
-    control
-        .propose(records::put(control.default_registry(), RegistryDocument::RetiredKey, id, String::new()))
-        .await?;
+    control.propose(document::put(control.default_registry(), &id, &RetiredKey(String::new()))).await?;
     control.metadata.wait_until_current().await?;
     tracing::info!(key = format!("{oldest:08x}"), "an old encryption key moves to secrets.keys.retired");
     Ok(())
@@ -149,11 +151,5 @@ async fn unseal(control: &Control, stored: &StoredSecret) -> Result<Option<Vec<u
 /// Encrypts the secret with the newest key. Returns false if it was changed or deleted meanwhile.
 async fn reseal(control: &Control, stored: &StoredSecret, secret: &[u8]) -> Result<bool> {
     let encrypted = control.store.outbound().secrets.seal(&stored.owner(), secret).await?;
-    // A document can have several secrets, so this must see the last replacement.
-    let command = stored.replacement(&control.metadata.read().await?, encrypted)?;
-    let Some(command) = command else { return Ok(false) };
-    Ok(matches!(
-        control.propose(command).await?,
-        Response::PrincipalChanged | Response::DocumentStored { .. }
-    ))
+    Ok(stored.replace(&control.metadata, encrypted).await?)
 }

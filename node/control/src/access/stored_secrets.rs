@@ -1,8 +1,7 @@
 //! Finds every stored secret, and replaces one by the same secret under another key.
 
-use cluster::StateReader;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, PrincipalCommand, RepositoryCommand};
+use cluster::{Metadata, StateReader};
+use cluster_core::command::{Command, PrincipalCommand, Response};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use cluster_core::state::principal::access_key;
@@ -12,7 +11,7 @@ use proto::secret::{EncryptedSecret, SecretKind, SecretOwner, as_base64, as_text
 use proto::settings::DocumentId;
 use serde::Deserialize as _;
 use serde_json::Value;
-use store::{RegistryError, RegistryResult as Result};
+use store::RegistryResult as Result;
 
 /// Access keys read from the state at once.
 const PAGE_SIZE: usize = 500;
@@ -148,27 +147,23 @@ impl StoredSecret {
         }
     }
 
-    /// Returns the command that stores `new` in its place. `None`: it was changed or deleted meanwhile.
-    pub(super) fn replacement(&self, reader: &StateReader, new: EncryptedSecret) -> Result<Option<Command>> {
-        let (registry, id, member) = match &self.location {
-            Location::Document(registry, id, member) => (registry.clone(), id.clone(), *member),
+    /// Stores `new` in its place. Returns false if it was changed or deleted meanwhile.
+    pub(super) async fn replace(&self, metadata: &Metadata, new: EncryptedSecret) -> Result<bool> {
+        match &self.location {
             Location::AccessKey(id) => {
                 let (id, previous_key_number) = (id.clone(), self.secret.key_number);
                 let command = PrincipalCommand::ReencryptAccessKey { id, previous_key_number, secret: new };
-                return Ok(Some(Command::Principal(Box::new(command))));
+                Ok(metadata.propose(Command::Principal(Box::new(command))).await?
+                    == Response::PrincipalChanged)
             }
-        };
-        let kind = member.document;
-        let Some(record) = state::document::document(reader, &registry, kind, &id)? else { return Ok(None) };
-        let mut document: Value = serde_json::from_str(&record.text).unwrap_or_default();
-        if member.read(&document).as_ref() != Some(&self.secret) {
-            return Ok(None);
+            Location::Document(registry, id, member) => {
+                let change = |text: &str| {
+                    let mut document: Value = text.parse().ok()?;
+                    member.read(&document).filter(|stored| *stored == self.secret)?;
+                    member.write(&mut document, &new).map(|()| document.to_string())
+                };
+                Ok(metadata.documents(registry).update_text(member.document, id, change).await?)
+            }
         }
-        member.write(&mut document, &new).ok_or(RegistryError::Unexpected)?;
-        let mut jobs = state::event_consumer::document_jobs(reader, &registry)?;
-        jobs.retain(|job| job.serves(kind, &id));
-        let (text, condition) = (document.to_string(), DocumentCondition::Replace(record.changed_index));
-        let put = PutRegistryDocument { registry, kind, id, text, condition, jobs };
-        Ok(Some(Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)))))
     }
 }

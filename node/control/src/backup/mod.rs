@@ -21,9 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use blobs::{BlobCopy, BlobError, Reader};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
-use cluster_core::command::{Command, Response};
-use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::record::Job;
 use cluster_core::state;
 use copies::service::CopyError;
 use futures::StreamExt as _;
@@ -51,8 +49,6 @@ const PAGE_SIZE: usize = 1024;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Slowest rate at which a fetch can succeed, in bytes per second.
 const MIN_FETCH_RATE: u64 = 256 << 10;
-/// Attempts to store the result while an operator changes the schedule.
-const MAX_ATTEMPTS: usize = 5;
 /// Maximum number of restarts of a run because a blob was deleted meanwhile. Blobs that it has copied stay in the
 /// target.
 const MAX_RESTARTS: usize = 3;
@@ -239,29 +235,13 @@ async fn change_schedule(
     schedule: &BackupSchedule,
     change: impl Fn(&mut StoredBackupSchedule),
 ) -> Result<(), JobError> {
-    for _ in 0..MAX_ATTEMPTS {
-        let reader = store.metadata().read().await?;
-        let current = CurrentSchedule::read(&reader)?;
-        drop(reader);
-        let Some(current) = current.filter(|current| current.stored.schedule.has_same_target(schedule))
-        else {
-            return Ok(());
-        };
-        let mut stored = current.stored;
+    let change = |stored: Option<StoredBackupSchedule>| {
+        let mut stored = stored.filter(|stored| stored.schedule.has_same_target(schedule))?;
         change(&mut stored);
-        let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
-            registry: current.registry,
-            kind: RegistryDocument::Backup,
-            id: DocumentId::singleton(),
-            text: serde_json::to_string(&stored).map_err(|_| RegistryError::Unexpected)?,
-            condition: DocumentCondition::Replace(current.changed_index),
-            jobs: vec![Job::Backup],
-        });
-        if let Response::DocumentStored { .. } =
-            store.metadata().propose(Command::Repository(Box::new(put))).await?
-        {
-            return Ok(());
-        }
-    }
-    Err(RegistryError::Unexpected.into())
+        Some(stored)
+    };
+    let registry = store.default_registry()?;
+    let documents = store.metadata().documents(&registry);
+    documents.update(&DocumentId::singleton(), change).await.map_err(RegistryError::from)?;
+    Ok(())
 }

@@ -17,8 +17,6 @@ pub struct CurrentSchedule {
     pub registry: RegistryId,
     pub stored: StoredBackupSchedule,
     pub created_ms: u64,
-    /// Index of the log entry that last changed the document.
-    pub changed_index: u64,
 }
 
 impl CurrentSchedule {
@@ -29,9 +27,8 @@ impl CurrentSchedule {
         let document = state::document::document(reader, &cluster.registry, kind, &id)?;
         Ok(document.and_then(|document| {
             let stored: StoredBackupSchedule = serde_json::from_str(&document.text).ok()?;
-            let (created_ms, changed_index) = (document.created_ms, document.changed_index);
             let is_own = stored.cluster_id == format_cluster_id(cluster.cluster_id);
-            Some(Self { is_own, registry: cluster.registry, stored, created_ms, changed_index })
+            Some(Self { is_own, registry: cluster.registry, stored, created_ms: document.created_ms })
         }))
     }
 }

@@ -4,9 +4,7 @@ use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
-use cluster_core::record::{
-    Job, JobRecord, NodeKind, NodeState, Outcome, RegistryDocument, format_cluster_id,
-};
+use cluster_core::record::{Job, JobRecord, NodeKind, NodeState, Outcome, format_cluster_id};
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::backup::{
@@ -14,12 +12,11 @@ use proto::admin::backup::{
     MIN_INTERVAL_SECONDS, StoredBackupSchedule,
 };
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
-use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
 use crate::backup::bucket::setup::{self, Setup};
 use crate::backup::{CurrentSchedule, RESTORED_SCHEDULE, expiry};
-use crate::documents::{Document, Edit, Fields, Format, Mode, field, retry, stored_as_json, take_input};
+use crate::documents::{Edit, Fields, Format, Mode, Setting, field, retry, take_input};
 use crate::integrations::check_credential;
 use crate::names::find_node;
 use crate::{Control, Error, Result};
@@ -296,8 +293,7 @@ async fn status(control: &Control) -> Result<BackupStatus> {
 }
 
 /// No backups are made by a schedule that cannot be read.
-impl Document for StoredBackupSchedule {
-    const KIND: RegistryDocument = RegistryDocument::Backup;
+impl Setting for StoredBackupSchedule {
     const NOUN: &'static str = "backup schedule";
     const FIELDS: Fields = &[&[
         field("target", "/target"),
@@ -313,11 +309,5 @@ impl Document for StoredBackupSchedule {
 
     fn compared(&self, _: &DocumentId) -> serde_json::Value {
         serde_json::json!(self.schedule)
-    }
-
-    stored_as_json!();
-
-    fn jobs(&self, _: &RegistryId, _: &DocumentId) -> Vec<Job> {
-        vec![Job::Backup]
     }
 }

@@ -5,7 +5,8 @@
 use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::{BucketCommand, Command, JobChange, JobCommand, Response};
-use cluster_core::record::{Job, REPLICAS, RegistryDocument, format_cluster_id};
+use cluster_core::document::BUCKET_JOBS;
+use cluster_core::record::{REPLICAS, format_cluster_id};
 use cluster_core::state;
 use copies::bucket::CurrentBucket;
 use macros::boxed;
@@ -15,15 +16,14 @@ use proto::admin::bucket::{
 };
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::bucket::BucketUrl;
-use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use proto::size;
 
 use super::guards::{check_same_objects, check_space};
-use super::status::{self, JOBS, NO_BUCKET};
+use super::status::{self, NO_BUCKET};
 use crate::backup::CurrentSchedule;
 use crate::backup::bucket::setup::{self, PreparedBucket, Setup};
-use crate::documents::{Document, Edit, Fields, Mode, field, retry, stored_as_json, take_input};
+use crate::documents::{Edit, Fields, Mode, Setting, field, retry, take_input};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, Error, Result};
 
@@ -119,7 +119,7 @@ async fn change(
                 setup::accept_key(control, &stored.settings.location, &key).await?;
         }
         stored.backup.take_if(|_| request.new_recovery_key);
-        Ok((edit.store(stored).await?, prepared, request.new_recovery_key))
+        Ok::<_, Error>((edit.store(stored).await?, prepared, request.new_recovery_key))
     })
     .await?;
     let (settings, mut difference) = (stored.value.settings, stored.difference);
@@ -239,7 +239,7 @@ async fn activate(control: &Control, disk_copies: u32) -> Result<()> {
     if control.propose(Command::Bucket(BucketCommand::Set { disk_copies })).await? != Response::NodeUpdated {
         return Err(UNEXPECTED_RESPONSE);
     }
-    for job in JOBS {
+    for job in BUCKET_JOBS {
         control.propose(Command::Job(Box::new(JobCommand { job, change: JobChange::Request }))).await?;
     }
     Ok(())
@@ -262,8 +262,7 @@ pub async fn remove(control: &Control, actor: &Actor, request: RemoveBucket) -> 
     status::read(control).await
 }
 
-impl Document for StoredBucket {
-    const KIND: RegistryDocument = RegistryDocument::Bucket;
+impl Setting for StoredBucket {
     const NOUN: &'static str = "bucket";
     const FIELDS: Fields = &[&[
         field("bucket", "/url"),
@@ -278,11 +277,5 @@ impl Document for StoredBucket {
 
     fn compared(&self, _: &DocumentId) -> serde_json::Value {
         serde_json::json!(self.settings)
-    }
-
-    stored_as_json!();
-
-    fn jobs(&self, _: &RegistryId, _: &DocumentId) -> Vec<Job> {
-        JOBS.to_vec()
     }
 }

@@ -1,8 +1,6 @@
 //! Shared steps of the backup and the sweep: both write only while the cluster owns the bucket, and store their results.
 
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
-use cluster_core::command::{Command, Response};
-use cluster_core::record::RegistryDocument;
+use cluster_core::state;
 use copies::bucket::{Connection, CurrentBucket, ObjectError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::admin::bucket::{BucketMode, StoredBucket};
@@ -10,7 +8,6 @@ use proto::encrypted_backup::RecoveryKey;
 use proto::settings::DocumentId;
 use store::{RegistryError, Store};
 
-use super::status::JOBS;
 use crate::backup::bucket::decrypt_recovery_key;
 use crate::job_run::error::JobError;
 
@@ -18,8 +15,6 @@ pub(super) const NOT_ACTIVE: &str = "the cluster writes nothing to the bucket no
 /// Objects that are deleted after one reading of `OWNER`.
 const BATCH_SIZE: usize = 1000;
 pub(super) const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// Attempts to store a result while others change the document.
-const MAX_ATTEMPTS: usize = 5;
 
 pub(super) struct BucketJob<'a> {
     pub(super) store: &'a Store,
@@ -53,27 +48,16 @@ impl<'a> BucketJob<'a> {
 
     /// Changes the document, unless the bucket was set anew since the start.
     pub(super) async fn store(&self, change: impl Fn(&mut StoredBucket)) -> Result<(), JobError> {
-        for _ in 0..MAX_ATTEMPTS {
-            let current = CurrentBucket::read(&self.store.metadata().read().await?)?;
-            let Some(mut current) = current.filter(|current| current.record == self.bucket.current.record)
-            else {
-                return Ok(());
-            };
-            change(&mut current.stored);
-            let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
-                registry: current.registry,
-                kind: RegistryDocument::Bucket,
-                id: DocumentId::singleton(),
-                text: serde_json::to_string(&current.stored).map_err(|_| RegistryError::Unexpected)?,
-                condition: DocumentCondition::Replace(current.changed_index),
-                jobs: JOBS.to_vec(),
-            });
-            if let Response::DocumentStored { .. } =
-                self.store.metadata().propose(Command::Repository(Box::new(put))).await?
-            {
-                return Ok(());
-            }
-        }
-        Err(RegistryError::Unexpected.into())
+        let (metadata, began) = (self.store.metadata(), &self.bucket.current);
+        let change = |stored: Option<StoredBucket>| {
+            // This state is at least as new as the document.
+            let record = state::bucket::bucket(&metadata.read_local().ok()?).ok()??;
+            let mut stored = stored.filter(|_| record == began.record)?;
+            change(&mut stored);
+            Some(stored)
+        };
+        let documents = metadata.documents(&began.registry);
+        documents.update(&DocumentId::singleton(), change).await.map_err(RegistryError::from)?;
+        Ok(())
     }
 }

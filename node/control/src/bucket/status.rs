@@ -5,8 +5,8 @@ use std::time::Duration;
 use auth::actor::Actor;
 use cluster::Metadata;
 use cluster_core::access::Action;
+use cluster_core::document::BUCKET_JOBS;
 use cluster_core::plan::problems::bucket_failures;
-use cluster_core::record::Job;
 use cluster_core::state;
 use copies::bucket::CurrentBucket;
 use macros::boxed;
@@ -17,7 +17,6 @@ use crate::{Control, Error, Result};
 
 pub(super) const NO_BUCKET: Error =
     Error::NotFound("the cluster has no bucket: see `shoal bucket set --help`");
-pub(super) const JOBS: [Job; 2] = [Job::BucketBackup, Job::BucketSweep];
 /// Time limit for the report of a node.
 pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -52,7 +51,7 @@ pub(super) async fn read(control: &Control) -> Result<BucketStatus> {
     let statuses = control.metadata.member_statuses(REPORT_TIMEOUT).await;
     let mut failures = bucket_failures(statuses.iter().map(|(node, status)| (*node, &status.report)));
     let reader = control.metadata.read().await?;
-    for job in JOBS {
+    for job in BUCKET_JOBS {
         let record = state::job::job(&reader, &job)?.unwrap_or_default();
         let failed = record.ended.last().filter(|_| record.failures > 0);
         failures.extend(failed.map(|ended| format!("the job {job} failed: {}", ended.summary)));

@@ -1,11 +1,13 @@
 //! Lists the caches of all registries, and the images that each has fetched.
 
 use cluster::StateReader;
+use cluster_core::document::Document as _;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::eviction::longest_unused_first;
 use cluster_core::record::Source;
 use cluster_core::state::image::UpstreamImage;
 use cluster_core::state::{self, document};
+use proto::cache_rule::CacheRule;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::image_manifests::is_own_tag;
@@ -14,9 +16,6 @@ use proto::role::Role;
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
 use store::{RegistryResult as Result, Store};
-
-use super::rules::{CacheRule, Following};
-use crate::documents::Document as _;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CacheId {
@@ -34,12 +33,12 @@ pub(super) struct CachedImage {
 }
 
 /// Returns the caches that `is_wanted` selects, each with the log index of its last change.
-pub(super) fn caches(reader: &StateReader, is_wanted: fn(Following) -> bool) -> Result<Vec<(CacheId, u64)>> {
+pub(super) fn caches(reader: &StateReader, is_wanted: fn(&CacheRule) -> bool) -> Result<Vec<(CacheId, u64)>> {
     let mut found = Vec::new();
     for registry in document::registries(reader)? {
         for (prefix, rule) in document::documents(reader, &registry, CacheRule::KIND, None, usize::MAX)?.items
         {
-            if CacheRule::read(&rule.text).is_some_and(|rule| is_wanted(rule.following())) {
+            if CacheRule::from_text(&rule.text).as_ref().is_some_and(is_wanted) {
                 found.push((CacheId { registry: registry.clone(), prefix }, rule.changed_index));
             }
         }

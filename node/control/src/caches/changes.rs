@@ -7,16 +7,15 @@ use macros::boxed;
 use outgoing::{Fault, Login, RegistryClient, ServerError as _};
 use proto::admin::caches::{CacheInfo, ShownCache};
 use proto::admin::setting::{Changed, Difference, SettingUpdate};
-use proto::cool_down::{NewImages, WhenDeleted};
+use proto::cache_rule::CacheRule;
 use proto::ecr::OperationName as Ecr;
 use proto::upstream::cache_prefix;
-use serde::Deserialize;
 use store::credential;
 use store::credential::StoredCredential;
 use upstream::rule::check_cache_credential;
 
 use super::cached_images::CacheId;
-use super::rules::{CacheRule, Following};
+use super::rules::{CacheSettings, credential_id};
 use super::{
     NOT_FOUND, cache_credential_id, cache_info, cool_down, deletions, rule_error, seal_login, watches,
 };
@@ -26,20 +25,6 @@ use crate::{Control, Error, Result};
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which an update notes the images of cached tags. The leader notes the rest.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct CacheSettings {
-    upstream: String,
-    upstream_prefix: Option<String>,
-    credential: Option<String>,
-    tag_ttl_seconds: Option<u64>,
-    allow: Vec<String>,
-    deny: Vec<String>,
-    cool_down_seconds: Option<u64>,
-    new_images: Option<NewImages>,
-    when_deleted: Option<WhenDeleted>,
-}
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownCache> {
@@ -81,15 +66,12 @@ pub async fn update(
     retry(|| async {
         let edit = documents.edit::<CacheRule>(&id).await?;
         let present = edit.present.as_ref().ok_or(NOT_FOUND)?;
-        let (old, new): (CacheSettings, CacheSettings) =
-            (edit.parse(edit.compared.clone())?, edit.patched(&update)?);
+        let (old, new) = (CacheSettings::of(present), edit.patched::<CacheSettings>(&update)?);
         if (&new.upstream, &new.upstream_prefix) != (&old.upstream, &old.upstream_prefix) {
             return Err(Error::invalid("a cache keeps its upstream registry: remove it, and add a new one"));
         }
-        let (mut rule, mut of_login) = (present.clone(), Vec::new());
-        rule.set_options(new.tag_ttl_seconds, new.allow, new.deny)?;
-        let CacheSettings { cool_down_seconds, new_images, when_deleted, .. } = new;
-        rule.set_following(control, Following { cool_down_seconds, new_images, when_deleted }).await?;
+        let (mut rule, mut of_login) =
+            (new.options.applied_to(present.clone(), control.now_ms())?, Vec::new());
         if new.credential != old.credential {
             let name = new.credential.map(|name| name.parse()).transpose().map_err(Error::invalid)?;
             let arn = name.map(|name| credential::arn(&registry, &name));
@@ -97,7 +79,7 @@ pub async fn update(
                 let checked = check_cache_credential(&control.store, &registry, &rule.url(), arn).await;
                 checked.map_err(|error| rule_error(&prefix, error))?;
             }
-            rule.set("credentialArn", arn);
+            rule.credential_arn = arn;
         }
         if let Some(login) = login.clone() {
             let sealed = seal_login(control, &registry, &own, new.upstream, login.clone()).await?;
@@ -105,7 +87,8 @@ pub async fn update(
             of_login = documents.put(&own, sealed).await?.difference.changes;
         }
         let mut stored = edit.store(rule).await?;
-        if let Some(name) = old.credential.filter(|_| stored.value.credential() != present.credential()) {
+        if let Some(name) = old.credential.filter(|_| credential_id(&stored.value) != credential_id(present))
+        {
             let registry = control.registry_option(&registry);
             stored
                 .difference
@@ -114,8 +97,7 @@ pub async fn update(
         }
         stored.difference.changes.extend(of_login);
         let cache = CacheId { registry: registry.clone(), prefix: id.clone() };
-        start_following(control, mode, &cache, (&update, stored.value.following()), &mut stored.difference)
-            .await?;
+        start_following(control, mode, &cache, (&update, &stored.value), &mut stored.difference).await?;
         Ok(Changed { result: cache_info(&stored), difference: stored.difference })
     })
     .await
@@ -126,19 +108,19 @@ async fn start_following(
     control: &Control,
     mode: Mode,
     cache: &CacheId,
-    (update, following): (&SettingUpdate, Following),
+    (update, rule): (&SettingUpdate, &CacheRule),
     difference: &mut Difference,
 ) -> Result<()> {
     let (upstreams, names) = (&control.upstreams, |member: &str| update.changes.contains_key(member));
-    if following.cool_down_seconds.is_some() && (names("cool_down_seconds") || names("new_images")) {
-        difference.notes.push(following.new_images.unwrap_or_default().advice().to_owned());
+    if rule.cool_down_seconds.is_some() && (names("cool_down_seconds") || names("new_images")) {
+        difference.notes.push(rule.new_images.unwrap_or_default().advice().to_owned());
         if mode == Mode::Store {
             control.metadata.wait_until_current().await?;
             _ = tokio::time::timeout(HOLD_TIMEOUT, cool_down::hold_cached_images(upstreams.store(), cache))
                 .await;
         }
     }
-    if following.deletes() && names("when_deleted") {
+    if rule.follows_deletions() && names("when_deleted") {
         if mode == Mode::DryRun {
             difference.notes.extend(deletions::preview(upstreams, cache).await?);
             difference.needs_confirmation = true;

@@ -5,10 +5,10 @@ use std::collections::{BinaryHeap, HashMap};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use cluster_core::document::deletion;
 use cluster_core::key::RepositoryId;
 use cluster_core::node_report::MAX_STUCK_TAGS;
 use cluster_core::plan::cool_down::{CHECK_INTERVAL_MS, held_at, is_due, is_stuck};
-use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use macros::boxed;
@@ -28,7 +28,6 @@ use upstream::{Upstreams, advice, ignores_upstream, upstream_of};
 use super::cached_images::{CacheId, CachedImage, caches};
 use super::watches::{cached_image, waiting_tag};
 use crate::names::image_name;
-use crate::records;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two passes over all watches. A release is late by up to this.
@@ -100,9 +99,8 @@ impl PeriodicTask for CoolDownChecks {
         for id in registries {
             let pass = block_in_place(|| self.plan(&id, now_ms))?;
             for batch in pass.obsolete.chunks(BATCH_SIZE) {
-                let deletion =
-                    |watch: &DocumentId| records::deletion(&id, RegistryDocument::TagWatch, watch.clone());
-                propose_all(&metadata, Vec::from_iter(batch.iter().map(deletion)).into_iter()).await?;
+                let deletions = Vec::from_iter(batch.iter().map(|watch| deletion::<TagWatch>(&id, watch)));
+                propose_all(&metadata, deletions.into_iter()).await?;
             }
             waiting += pass.waiting;
             stuck.extend(pass.stuck);

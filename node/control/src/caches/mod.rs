@@ -18,26 +18,23 @@ use auth::actor::Actor;
 use macros::boxed;
 use outgoing::Login;
 pub use refresh::refresh;
-use rules::{CacheRule, Following, delete_unused_credential};
+use rules::{CacheOptions, CacheSettings, credential_id, delete_unused_credential};
 use runtime::telemetry::log::error_chain;
 use store::cache_rule::is_excluded_from_cache;
 use store::credential;
 use store::credential::StoredCredential;
-use upstream::rule::create_cache_rule;
 use upstream::{CacheRuleError, advice};
 
 use cluster_core::key::RepositoryId;
 use proto::admin::caches::{CacheInfo, CacheTarget, CacheTest, Caches, NewCache};
 use proto::admin::credential::NewCredential;
+use proto::cache_rule::CacheRule;
 use proto::identity::RegistryId;
 use proto::name::Reference;
 use proto::settings::DocumentId;
-use proto::upstream::{
-    ALLOW_MEMBER, DENY_MEMBER, TAG_TTL_MEMBER, Upstream, cache_prefix, default_cache_prefix, upstream_url,
-};
+use proto::upstream::{Upstream, cache_prefix, default_cache_prefix, upstream_url};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 use crate::names::parse_image_name;
 use crate::{Control, Error, Result, credentials};
@@ -74,11 +71,10 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     if request.adopt {
         control.require_level(cluster_core::format_level::TAG_ADOPTION).await?;
     }
-    let mut rule =
-        CacheRule(Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]));
-    rule.set_options(request.tag_ttl_seconds, request.allow, request.deny)?;
-    let NewCache { cool_down_seconds, new_images, when_deleted, .. } = request;
-    rule.set_following(control, Following { cool_down_seconds, new_images, when_deleted }).await?;
+    let NewCache { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted, .. } = request;
+    let options = CacheOptions { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted };
+    let plain = CacheRule { upstream_registry_url: request.upstream.clone(), ..CacheRule::default() };
+    let mut rule = options.applied_to(plain, control.now_ms())?;
     let mut new_credential = None;
     match (request.user, request.password) {
         (Some(user), Some(password)) => {
@@ -86,26 +82,23 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
             let previous = documents.find::<StoredCredential>(&id).await?;
             let login = Login { user, password, realm: None };
             documents.put(&id, seal_login(control, &registry, &id, request.upstream, login).await?).await?;
-            rule.set("credentialArn", Some(credential::arn(&registry, &id)));
+            rule.credential_arn = Some(credential::arn(&registry, &id));
             new_credential = Some((id, previous));
         }
         (None, None) => {}
         _ => return Err(Error::invalid("a login needs both a user and a password")),
     }
-    if let Err(error) = create_cache_rule(&control.store, &registry, &prefix, &mut rule.0).await {
-        // After an error of the cluster, the rule may still be stored and need its credential.
-        if let Some((id, previous)) = new_credential
-            && !matches!(error, CacheRuleError::Registry(_))
-        {
-            match previous {
-                Some(previous) => drop(documents.put(&id, previous.value).await?),
-                None => delete_unused_credential(&documents, &id).await?,
+    let cache = match rules::store_new(control, actor, &registry, &prefix, rule).await? {
+        Ok(stored) => cache_info(&stored),
+        Err(refusal) => {
+            match new_credential {
+                Some((id, Some(previous))) => drop(documents.put(&id, previous.value).await?),
+                Some((id, None)) => delete_unused_credential(&documents, &id).await?,
+                None => {}
             }
+            return Err(rule_error(&prefix, refusal));
         }
-        return Err(rule_error(&prefix, error));
-    }
-    documents.log_created(&prefix, &rule);
-    let cache = documents.find(&prefix).await?.as_ref().map(cache_info).ok_or(NOT_FOUND)?;
+    };
     let count =
         upstream::assignment::tags_of_other_caches(&control.store, &registry, &prefix, request.adopt).await?;
     if count > 0 {
@@ -140,7 +133,7 @@ pub async fn remove(control: &Control, actor: &Actor, query: CacheQuery) -> Resu
     })?;
     // Earlier releases did not mark the credentials that they created with a cache. Only the name shows it.
     let own = cache_credential_id(&prefix)?;
-    if removed.value.credential().as_ref() == Some(&own) {
+    if credential_id(&removed.value).as_ref() == Some(&own) {
         delete_unused_credential(&control.documents(actor, &registry), &own).await?;
     }
     Ok(cache_info(&removed))
@@ -213,21 +206,18 @@ fn rule_error(prefix: &DocumentId, error: CacheRuleError) -> Error {
 }
 
 fn cache_info(rule: &Stored<CacheRule>) -> CacheInfo {
-    let (prefix, members) = (&rule.id, &rule.value.0);
-    let (text, following) = (|name: &str| rule.value.text(name), rule.value.following());
-    let patterns =
-        |name: &str| members.get(name).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default();
+    let CacheSettings { upstream, upstream_prefix, credential, options } = CacheSettings::of(&rule.value);
     CacheInfo {
-        prefix: prefix.to_string(),
-        upstream: text("upstreamRegistryUrl").unwrap_or_default().to_owned(),
-        upstream_prefix: text("upstreamRepositoryPrefix").map(str::to_owned),
-        credential: rule.value.credential().map(|id| id.to_string()),
-        tag_ttl_seconds: members.get(TAG_TTL_MEMBER).and_then(Value::as_u64),
-        allow: patterns(ALLOW_MEMBER),
-        deny: patterns(DENY_MEMBER),
-        cool_down_seconds: following.cool_down_seconds,
-        new_images: following.new_images.unwrap_or_default(),
-        when_deleted: following.when_deleted.unwrap_or_default(),
+        prefix: rule.id.to_string(),
+        upstream,
+        upstream_prefix,
+        credential,
+        tag_ttl_seconds: options.tag_ttl_seconds,
+        allow: options.allow,
+        deny: options.deny,
+        cool_down_seconds: options.cool_down_seconds,
+        new_images: options.new_images.unwrap_or_default(),
+        when_deleted: options.when_deleted.unwrap_or_default(),
         created_ms: rule.created_ms,
         tags_of_other_caches: None,
     }

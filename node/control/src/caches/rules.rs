@@ -1,39 +1,30 @@
 //! Pull-through cache rules in ECR's format.
 
 use auth::actor::Actor;
-use cluster_core::record::RegistryDocument;
 use macros::boxed;
-use proto::cool_down::{
-    COOL_DOWN_MEMBER, COOL_DOWN_SECONDS, COOL_DOWN_START_MEMBER, NEW_IMAGES_MEMBER, NewImages,
-    WHEN_DELETED_MEMBER, WhenDeleted,
-};
+use proto::cache_rule::CacheRule;
+use proto::cool_down::{COOL_DOWN_SECONDS, NewImages, WhenDeleted};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
-use proto::upstream::{ALLOW_MEMBER, DENY_MEMBER, MAX_TAG_TTL, TAG_TTL_MEMBER, check_patterns, upstream_url};
+use proto::upstream::{MAX_TAG_TTL, check_patterns};
 use runtime::telemetry::log::error_chain;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use store::credential;
 use store::credential::StoredCredential;
-use upstream::assignment::settle_cached_content;
-use upstream::rule::{check_cache_credential, create_cache_rule};
-use upstream::{CacheRuleError, RuleTimes};
+use upstream::CacheRuleError;
+use upstream::assignment::{drop_outdated_pending_tags, settle_cached_content};
+use upstream::rule::{check_cache_credential, check_new_rule};
 
 use crate::access::resource_policies::require_role;
 use crate::documents::{
-    Document, DocumentPage, Documents, Fields, Format, Members, Selection, Stored, field, refused,
-    stored_as_json,
+    DocumentPage, Documents, Fields, Format, Members, Selection, Setting, Stored, field, refused,
 };
 use crate::{Control, DocumentRefusal, Error, Result};
 
-/// The input of ECR's `CreatePullThroughCacheRule` without the prefix, and Shoal's own members.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct CacheRule(pub Members);
-
 /// Pulls below the prefix fail while its rule cannot be read.
-impl Document for CacheRule {
-    const KIND: RegistryDocument = RegistryDocument::PullThroughCacheRule;
+impl Setting for CacheRule {
     const NOUN: &'static str = "cache";
     const FIELDS: Fields = &[&[
         field("upstream", "/upstream"),
@@ -47,116 +38,116 @@ impl Document for CacheRule {
         field("when-deleted", "/when_deleted"),
     ]];
 
-    /// Members that the admin API has get its names.
     fn compared(&self, _: &DocumentId) -> Value {
-        let mut members = self.0.clone();
-        for (stored, name) in [
-            ("upstreamRegistryUrl", "upstream"),
-            ("upstreamRepositoryPrefix", "upstream_prefix"),
-            (TAG_TTL_MEMBER, "tag_ttl_seconds"),
-            (ALLOW_MEMBER, "allow"),
-            (DENY_MEMBER, "deny"),
-            (COOL_DOWN_MEMBER, "cool_down_seconds"),
-            (NEW_IMAGES_MEMBER, "new_images"),
-            (WHEN_DELETED_MEMBER, "when_deleted"),
-        ] {
-            let value = members.remove(stored);
-            members.extend(value.map(|value| (name.to_owned(), value)));
+        let mut compared = json!(CacheSettings::of(self));
+        compared["customRoleArn"] = json!(self.custom_role_arn);
+        if let Value::Object(members) = &mut compared {
+            members.retain(|name, value| name == "credential" || !(value.is_null() || *value == json!([])));
         }
-        // ECR's name of the registry follows from its URL.
-        members.retain(|name, _| {
-            !["credentialArn", "upstreamRegistry", COOL_DOWN_START_MEMBER].contains(&name.as_str())
-        });
-        members.insert("credential".to_owned(), self.credential().map(|id| id.to_string()).into());
-        members.into()
+        compared
     }
-
-    stored_as_json!();
 }
 
-/// How a cache follows the changes of upstream.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Following {
+/// The members of a rule that the admin API has, under its names.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CacheSettings {
+    pub(super) upstream: String,
+    pub(super) upstream_prefix: Option<String>,
+    pub(super) credential: Option<String>,
+    #[serde(flatten)]
+    pub(super) options: CacheOptions,
+}
+
+/// The members of a rule that ECR's API does not have.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CacheOptions {
+    pub(super) tag_ttl_seconds: Option<u64>,
+    pub(super) allow: Vec<String>,
+    pub(super) deny: Vec<String>,
+    /// 0 is none.
     pub(super) cool_down_seconds: Option<u64>,
     pub(super) new_images: Option<NewImages>,
     pub(super) when_deleted: Option<WhenDeleted>,
 }
 
-impl Following {
-    pub(super) fn deletes(self) -> bool {
-        self.when_deleted == Some(WhenDeleted::Delete)
+impl CacheSettings {
+    pub(super) fn of(rule: &CacheRule) -> Self {
+        Self {
+            upstream: rule.upstream_registry_url.clone(),
+            upstream_prefix: rule.upstream_repository_prefix.clone(),
+            credential: credential_id(rule).map(|id| id.to_string()),
+            options: CacheOptions {
+                tag_ttl_seconds: rule.tag_ttl_seconds,
+                allow: rule.allowed_repositories.clone(),
+                deny: rule.denied_repositories.clone(),
+                cool_down_seconds: rule.cool_down_seconds,
+                new_images: rule.new_images,
+                when_deleted: rule.when_deleted,
+            },
+        }
     }
 }
 
-impl CacheRule {
-    pub(super) fn following(&self) -> Following {
-        Following {
-            cool_down_seconds: self.0.get(COOL_DOWN_MEMBER).and_then(Value::as_u64),
-            new_images: self.0.get(NEW_IMAGES_MEMBER).and_then(|value| NewImages::deserialize(value).ok()),
-            when_deleted: self
-                .0
-                .get(WHEN_DELETED_MEMBER)
-                .and_then(|value| WhenDeleted::deserialize(value).ok()),
+impl CacheOptions {
+    /// Checks the options, and returns `rule` with them in place of its own.
+    pub(super) fn applied_to(self, rule: CacheRule, now_ms: u64) -> Result<CacheRule> {
+        let Self { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted } = self;
+        if tag_ttl_seconds > Some(MAX_TAG_TTL.as_secs()) {
+            return Err(Error::invalid("a tag can be served without a check for 365 days at most"));
         }
-    }
-
-    /// A cool-down of 0 seconds is none.
-    pub(super) async fn set_following(&mut self, control: &Control, new: Following) -> Result<()> {
-        let (old, seconds) = (self.following(), new.cool_down_seconds.filter(|seconds| *seconds > 0));
+        check_patterns(&allow).and(check_patterns(&deny)).map_err(Error::invalid)?;
+        let seconds = cool_down_seconds.filter(|seconds| *seconds > 0);
         if seconds.is_some_and(|seconds| !COOL_DOWN_SECONDS.contains(&seconds)) {
             return Err(Error::invalid("a cool-down lasts from 1 hour to 90 days, such as 3d; 0s ends it"));
         }
-        if seconds.is_none() && new.new_images == Some(NewImages::Refuse) && new.new_images != old.new_images
-        {
+        if seconds.is_none() && new_images == Some(NewImages::Refuse) && new_images != rule.new_images {
             return Err(Error::invalid(
                 "new images are refused only during a cool-down: also give --cool-down",
             ));
         }
-        if seconds.is_some() != old.cool_down_seconds.is_some() {
-            self.set(COOL_DOWN_START_MEMBER, seconds.map(|_| control.store.clock().now_ms()));
+        Ok(CacheRule {
+            tag_ttl_seconds,
+            allowed_repositories: allow,
+            denied_repositories: deny,
+            cool_down_seconds: seconds,
+            cool_down_start_ms: seconds.map(|_| rule.cool_down().map_or(now_ms, |running| running.start_ms)),
+            new_images: seconds.map(|_| new_images.unwrap_or_default()),
+            when_deleted,
+            ..rule
+        })
+    }
+}
+
+pub(super) fn credential_id(rule: &CacheRule) -> Option<DocumentId> {
+    rule.credential().and_then(credential::id_from_arn)
+}
+
+/// Checks and stores a new rule. The outer error leaves it open whether the rule was stored.
+pub(super) async fn store_new(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    id: &DocumentId,
+    mut rule: CacheRule,
+) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
+    control.refuse_on_edge()?;
+    if let Err(refusal) = check_new_rule(&control.store, registry, &mut rule).await {
+        return Ok(Err(refusal));
+    }
+    settle_cached_content(&control.store, registry, id).await?;
+    let stored = match control.documents(actor, registry).create(id, rule).await {
+        Err(Error::Document { refusal: DocumentRefusal::Exists, .. }) => {
+            return Ok(Err(CacheRuleError::Exists));
         }
-        self.set(COOL_DOWN_MEMBER, seconds);
-        self.set(NEW_IMAGES_MEMBER, seconds.map(|_| new.new_images.unwrap_or_default().to_string()));
-        self.set(WHEN_DELETED_MEMBER, new.when_deleted.map(|choice| choice.to_string()));
-        Ok(())
-    }
-
-    pub(super) fn text(&self, member: &str) -> Option<&str> {
-        self.0.get(member).and_then(Value::as_str).filter(|text| !text.is_empty())
-    }
-
-    pub(super) fn credential(&self) -> Option<DocumentId> {
-        self.text("credentialArn").and_then(credential::id_from_arn)
-    }
-
-    pub(super) fn set(&mut self, member: &str, value: Option<impl Into<Value>>) {
-        match value {
-            Some(value) => self.0.insert(member.to_owned(), value.into()),
-            None => self.0.remove(member),
-        };
-    }
-
-    /// Checks and replaces the members that ECR's API does not have.
-    pub(super) fn set_options(
-        &mut self,
-        tag_ttl_seconds: Option<u64>,
-        allow: Vec<String>,
-        deny: Vec<String>,
-    ) -> Result<()> {
-        if tag_ttl_seconds > Some(MAX_TAG_TTL.as_secs()) {
-            return Err(Error::invalid("a tag can be served without a check for 365 days at most"));
+        Err(Error::Document { refusal: DocumentRefusal::LimitReached, .. }) => {
+            return Ok(Err(CacheRuleError::Limit));
         }
-        self.set(TAG_TTL_MEMBER, tag_ttl_seconds);
-        for (member, patterns) in [(ALLOW_MEMBER, allow), (DENY_MEMBER, deny)] {
-            check_patterns(&patterns).map_err(Error::invalid)?;
-            self.set(member, (!patterns.is_empty()).then_some(patterns));
-        }
-        Ok(())
-    }
-
-    pub(super) fn url(&self) -> String {
-        upstream_url(self.text("upstreamRegistryUrl").unwrap_or_default())
-    }
+        stored => stored?,
+    };
+    drop_outdated_pending_tags(&control.store).await?;
+    Ok(Ok(stored))
 }
 
 fn authorize_change(actor: &Actor, action: Ecr, registry: &RegistryId, members: &Members) -> Result<()> {
@@ -175,19 +166,14 @@ pub async fn create(
     actor: &Actor,
     registry: &RegistryId,
     prefix: &DocumentId,
-    mut members: Members,
+    members: Members,
 ) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
     authorize_change(actor, Ecr::CreatePullThroughCacheRule, registry, &members)?;
     let id = control.documents(actor, registry).stored_prefix::<CacheRule>(prefix).await?;
-    let created = create_cache_rule(&control.store, registry, &id, &mut members).await;
-    Ok(created.map(|RuleTimes { created_ms, changed_ms }| {
-        let value = CacheRule(members);
-        let difference = control.documents(actor, registry).log_created(&id, &value);
-        Stored { id, value, created_ms, changed_ms, difference }
-    }))
+    store_new(control, actor, registry, &id, CacheRule::deserialize(members).map_err(Error::invalid)?).await
 }
 
-/// Changes only the members in `changes`.
+/// Changes the credential and the role, if `changes` has them.
 #[boxed]
 pub async fn update(
     control: &Control,
@@ -197,16 +183,18 @@ pub async fn update(
     changes: Members,
 ) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
     authorize_change(actor, Ecr::UpdatePullThroughCacheRule, registry, &changes)?;
-    let (documents, changes) = (control.documents(actor, registry), CacheRule(changes));
+    let (documents, given) =
+        (control.documents(actor, registry), |name| Some(changes.get(name)?.as_str()?.to_owned()));
     let Stored { id, value: stored, .. } = find(&documents, prefix).await?;
-    if let Some(arn) = changes.text("credentialArn")
-        && let Err(refusal) = check_cache_credential(&control.store, registry, &stored.url(), arn).await
+    if let Some(arn) = given("credentialArn").filter(|arn| !arn.is_empty())
+        && let Err(refusal) = check_cache_credential(&control.store, registry, &stored.url(), &arn).await
     {
         return Ok(Err(refusal));
     }
     let change = |rule: Option<CacheRule>| {
         let mut rule = rule.ok_or_else(|| refused::<CacheRule>(&id, DocumentRefusal::NotFound))?;
-        rule.0.extend(changes.0.clone());
+        rule.credential_arn = given("credentialArn").or(rule.credential_arn);
+        rule.custom_role_arn = given("customRoleArn").or(rule.custom_role_arn);
         Ok(rule)
     };
     documents.update(&id, change).await.map(Ok)
@@ -227,7 +215,7 @@ pub async fn delete(
     control.refuse_on_edge()?;
     settle_cached_content(&control.store, registry, &id).await?;
     let rule = documents.take::<CacheRule>(&id).await?;
-    if let Some(id) = rule.value.credential()
+    if let Some(id) = credential_id(&rule.value)
         && documents.find::<StoredCredential>(&id).await?.is_some_and(|stored| stored.value.is_of_cache)
     {
         delete_unused_credential(&documents, &id).await?;
@@ -238,7 +226,7 @@ pub async fn delete(
 /// Deletes a credential unless a cache uses it.
 pub(super) async fn delete_unused_credential(documents: &Documents<'_>, id: &DocumentId) -> Result<()> {
     let rules = documents.list::<CacheRule>().await?;
-    if rules.iter().all(|rule| rule.value.credential().as_ref() != Some(id)) {
+    if rules.iter().all(|rule| credential_id(&rule.value).as_ref() != Some(id)) {
         documents.delete::<StoredCredential>(id).await?;
     }
     Ok(())
@@ -265,7 +253,7 @@ pub async fn validate(
 ) -> Result<(Stored<CacheRule>, Option<String>)> {
     actor.require(Ecr::ValidatePullThroughCacheRule, registry)?;
     let rule = find(&control.documents(actor, registry), prefix).await?;
-    let (url, credential) = (rule.value.url(), rule.value.text("credentialArn"));
+    let (url, credential) = (rule.value.url(), rule.value.credential());
     let result = control.upstreams.test(registry, &url, credential, None).await;
     Ok((rule, result.err().map(|error| error_chain(&error))))
 }

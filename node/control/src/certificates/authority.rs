@@ -2,7 +2,8 @@
 
 use anyhow::Context as _;
 use auth::actor::Actor;
-use cluster_core::record::{RegistryDocument, format_cluster_id};
+use cluster_core::json_document;
+use cluster_core::record::format_cluster_id;
 use proto::admin::certificate::AuthorityInfo;
 use proto::tls_name::TlsNames;
 use rcgen::{KeyPair, PublicKeyData};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::stored::{AUTHOR, SealedKey, document_id, read_local};
 use super::x509;
-use crate::documents::{Document, stored_as_json};
+use crate::documents::Setting;
 use crate::{Control, DocumentRefusal, Error, Result};
 
 const ID: &str = "authority";
@@ -23,11 +24,10 @@ pub(super) struct Authority {
     key: SealedKey,
 }
 
-impl Document for Authority {
-    const KIND: RegistryDocument = RegistryDocument::Certificate;
-    const NOUN: &'static str = "certificate authority";
+json_document!(Authority, Certificate);
 
-    stored_as_json!();
+impl Setting for Authority {
+    const NOUN: &'static str = "certificate authority";
 }
 
 impl Authority {

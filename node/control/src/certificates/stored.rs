@@ -6,7 +6,7 @@ use proto::secret::{EncryptedSecret, SecretKind};
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
-use crate::documents::{Document, refused};
+use crate::documents::{Setting, refused};
 use crate::{Control, DocumentRefusal, Error, Result};
 
 /// Author of the changes that nodes make by themselves.
@@ -39,9 +39,9 @@ pub(super) fn document_id(text: &str) -> Result<DocumentId> {
 }
 
 /// Returns a document by this node's state, which needs no quorum.
-pub(super) fn read_local<T: Document>(control: &Control, id: &DocumentId) -> Result<Option<T>> {
+pub(super) fn read_local<T: Setting>(control: &Control, id: &DocumentId) -> Result<Option<T>> {
     let record = control.store.document(control.default_registry(), T::KIND, id)?;
     record
-        .map(|record| T::read(&record.text).ok_or_else(|| refused::<T>(id, DocumentRefusal::Unreadable)))
+        .map(|record| T::from_text(&record.text).ok_or_else(|| refused::<T>(id, DocumentRefusal::Unreadable)))
         .transpose()
 }

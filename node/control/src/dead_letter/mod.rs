@@ -8,6 +8,7 @@ mod schedule;
 
 use cluster::StateReader;
 use cluster_core::command::Command;
+use cluster_core::document;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
@@ -20,11 +21,10 @@ use store::{RegistryError, RegistryResult as Result, Store};
 
 use crate::events::payload::{EventDetail, from_event_info, to_event_info};
 use crate::job_run::settings;
-use crate::records;
 pub(crate) use overview::{due_retries, set_aside};
 pub(crate) use schedule::{Retry, has_longest_delay, is_waiting};
 
-pub(crate) const KIND: RegistryDocument = RegistryDocument::DeadLetter;
+const KIND: RegistryDocument = RegistryDocument::DeadLetter;
 /// Maximum number of letters of a job.
 const MAX_LETTERS: usize = 1000;
 const SCAN_PREFIX: &str = "scan/";
@@ -92,12 +92,11 @@ impl<'a> Location<'a> {
     }
 
     fn put(&self, letter: &DeadLetter) -> Result<Command> {
-        let text = serde_json::to_string(letter).map_err(|_| RegistryError::Unexpected)?;
-        Ok(records::put(self.registry, KIND, self.id(&letter.event)?, text))
+        Ok(document::put(self.registry, &self.id(&letter.event)?, letter))
     }
 
     fn deletion(&self, event: &EventInfo) -> Result<Command> {
-        Ok(records::deletion(self.registry, KIND, self.id(event)?))
+        Ok(document::deletion::<DeadLetter>(self.registry, &self.id(event)?))
     }
 }
 

@@ -1,27 +1,14 @@
 //! Changes a document on the basis of what it is now, without losing the change of another request.
 
+use cluster::documents::Replacing;
 use cluster_core::record::DocumentRecord;
 use proto::admin::setting::{SettingUpdate, ShownSetting};
 use proto::settings::DocumentId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Document, Documents, Members, Stored, difference, fields, if_unchanged, parse, patch, refused};
-use crate::{DocumentRefusal, Error, Result};
-
-/// Maximum attempts to change a document that other requests change too. In each round, one of them succeeds.
-const MAX_ATTEMPTS: usize = 20;
-
-/// Runs `attempt` again as long as its [`Edit`] meets the change of another request.
-pub(crate) async fn retry<R, F: Future<Output = Result<R>>>(attempt: impl Fn() -> F) -> Result<R> {
-    for _ in 1..MAX_ATTEMPTS {
-        match attempt().await {
-            Err(Error::Document { refusal: DocumentRefusal::Changed, .. }) => {}
-            result => return result,
-        }
-    }
-    attempt().await
-}
+use super::{Documents, Setting, Stored, difference, fields, parse, patch, retry};
+use crate::{Error, Result};
 
 /// A document as it was read. It is replaced only if it is still the same.
 pub struct Edit<'a, T> {
@@ -29,12 +16,12 @@ pub struct Edit<'a, T> {
     pub(crate) id: &'a DocumentId,
     record: Option<DocumentRecord>,
     pub(crate) present: Option<T>,
-    /// [`Document::compared`] of `present`, or null. A kind with encrypted fields puts their plain text here.
+    /// [`Setting::compared`] of `present`, or null. A kind with encrypted fields puts their plain text here.
     pub(crate) compared: Value,
 }
 
 impl Documents<'_> {
-    pub(crate) async fn edit<'a, T: Document>(&'a self, id: &'a DocumentId) -> Result<Edit<'a, T>> {
+    pub(crate) async fn edit<'a, T: Setting>(&'a self, id: &'a DocumentId) -> Result<Edit<'a, T>> {
         let record = self.record::<T>(id).await?;
         let present = record.as_ref().map(|record| parse::<T>(id.clone(), record)).transpose()?;
         let present = present.map(|stored| stored.value);
@@ -42,9 +29,8 @@ impl Documents<'_> {
         Ok(Edit { documents: self, id, record, present, compared })
     }
 
-    /// Stores what `change` makes of the present document, or of `None`. Calls it again if another request has changed
-    /// the document meanwhile.
-    pub(crate) async fn update<T: Document>(
+    /// Like [`cluster::documents::Documents::update`], with the checks and the audit entry of a setting.
+    pub(crate) async fn update<T: Setting>(
         &self,
         id: &DocumentId,
         change: impl Fn(Option<T>) -> Result<T>,
@@ -58,7 +44,7 @@ impl Documents<'_> {
     }
 }
 
-impl<T: Document> Edit<'_, T> {
+impl<T: Setting> Edit<'_, T> {
     /// Fails with `missing` if the document does not exist.
     pub(crate) fn existing(self, missing: Error) -> Result<Self> {
         if self.record.is_some() { Ok(self) } else { Err(missing) }
@@ -87,44 +73,7 @@ impl<T: Document> Edit<'_, T> {
 
     /// Like [`Self::store`], for a value with encrypted fields. `compared` has their plain text.
     pub(crate) async fn store_as(&self, value: T, compared: &Value) -> Result<Stored<T>> {
-        use DocumentRefusal::{Changed, Exists, NotFound};
-        let mut text = value.to_text()?;
-        if let Some(record) = &self.record {
-            let known = parse::<T>(self.id.clone(), record)?.value.to_text()?;
-            text = with_unknown_members(text, &record.text, &known);
-        }
-        let (condition, difference) =
-            (if_unchanged(self.record.as_ref()), difference::<T>(&self.compared, compared));
-        match self.documents.store(self.id, (value, text), condition, difference).await {
-            Err(Error::Document { refusal: Exists | NotFound, .. }) => Err(refused::<T>(self.id, Changed)),
-            result => result,
-        }
-    }
-}
-
-/// Returns `text` with the members of `previous` that this release does not know. `known` is `previous` as this release
-/// writes it.
-fn with_unknown_members(text: String, previous: &str, known: &str) -> String {
-    let [new, previous, known] = [&*text, previous, known].map(serde_json::from_str::<Members>);
-    let (Ok(mut new), Ok(mut unknown), Ok(known)) = (new, previous, known) else { return text };
-    unknown.retain(|name, _| !known.contains_key(name) && !new.contains_key(name));
-    if unknown.is_empty() {
-        return text;
-    }
-    new.append(&mut unknown);
-    Value::Object(new).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_change_keeps_unknown_members_but_not_those_that_it_removes() {
-        let merged = |new: &str, previous, known| with_unknown_members(new.to_owned(), previous, known);
-        let (previous, known) = (r#"{"a":1,"b":2,"later":[3]}"#, r#"{"a":1,"b":2}"#);
-        assert_eq!(merged(r#"{"a":9}"#, previous, known), r#"{"a":9,"later":[3]}"#);
-        assert_eq!(merged(r#"{ "b": 1, "a": 9 }"#, known, known), r#"{ "b": 1, "a": 9 }"#, "the exact text");
-        assert_eq!(merged("7", "5", "5"), "7");
+        let difference = difference::<T>(&self.compared, compared);
+        self.documents.store(self.id, value, Replacing::AsRead(self.record.as_ref()), difference).await
     }
 }

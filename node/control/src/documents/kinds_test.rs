@@ -5,6 +5,7 @@ use proto::admin::backup::{BackupSchedule, StoredBackupSchedule};
 use proto::admin::bucket::{BucketSettings, StoredBucket};
 use proto::admin::caches::CacheInfo;
 use proto::admin::setting::SettingUpdate;
+use proto::cache_rule::CacheRule;
 use proto::gate::Gate;
 use proto::import::Import;
 use proto::integration::{Export, Scanner, Webhook};
@@ -13,7 +14,6 @@ use schemars::generate::SchemaSettings;
 use serde_json::json;
 
 use super::*;
-use crate::caches::rules::CacheRule;
 use crate::integrations::receiver::StoredWebhook;
 
 /// Returns the paths of all members that are no objects.
@@ -26,8 +26,8 @@ fn leaves(schema: &Value, path: &str) -> Vec<String> {
 }
 
 /// `stored` sets every member of `Settings`, except those in `no_fields`.
-fn check<T: Document, Settings: JsonSchema>(stored: &Value, no_fields: &[&str]) {
-    let full = T::read(&stored.to_string()).expect(T::NOUN).compared(&DocumentId::singleton());
+fn check<T: Setting, Settings: JsonSchema>(stored: &Value, no_fields: &[&str]) {
+    let full = T::from_text(&stored.to_string()).expect(T::NOUN).compared(&DocumentId::singleton());
     let generator =
         SchemaSettings::default().with(|settings| settings.inline_subschemas = true).into_generator();
     let dropped = difference::<T>(&full, &json!({}));
@@ -92,9 +92,8 @@ fn set_names_each_field_that_it_drops_and_update_keeps_all_others() {
     let cache = json!({
         "upstreamRegistryUrl": url, "upstreamRepositoryPrefix": "p",
         "credentialArn": store::credential::arn(&registry, &login),
-        proto::upstream::TAG_TTL_MEMBER: 0, proto::upstream::ALLOW_MEMBER: ["a"], proto::upstream::DENY_MEMBER: ["d"],
-        proto::cool_down::COOL_DOWN_MEMBER: 3600, proto::cool_down::NEW_IMAGES_MEMBER: "refuse",
-        proto::cool_down::WHEN_DELETED_MEMBER: "delete",
+        "tagTtlSeconds": 0, "allowedRepositories": ["a"], "deniedRepositories": ["d"],
+        "coolDownSeconds": 3600, "newImages": "refuse", "whenDeleted": "delete",
     });
     check::<CacheRule, CacheInfo>(&cache, &["/prefix", "/created_ms", "/tags_of_other_caches"]);
     let schedule = json!({

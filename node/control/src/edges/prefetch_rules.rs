@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::plan::prefetch::applies_to;
-use cluster_core::record::{NodeKind, NodeRecord, RegistryDocument};
+use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchProgress, Prefetches};
@@ -20,7 +20,7 @@ use serde::Deserialize;
 use store::prefetch::{PrefetchRule, blobs_of, rules};
 use upstream::UpstreamSelection;
 
-use crate::documents::{Document, Fields, Format, field, stored_as_json};
+use crate::documents::{Fields, Format, Setting, field};
 use crate::names::{find_node, kind_document};
 use crate::{Control, Error, Result};
 
@@ -106,8 +106,7 @@ fn rule_id(images: &ImageSelector) -> Result<DocumentId> {
 }
 
 /// Nodes skip a rule that they cannot read.
-impl Document for Prefetch {
-    const KIND: RegistryDocument = RegistryDocument::Prefetch;
+impl Setting for Prefetch {
     const NOUN: &'static str = "prefetch rule";
     const MAX_COUNT: usize = MAX_RULES;
     const FIELDS: Fields = &[&[
@@ -122,8 +121,6 @@ impl Document for Prefetch {
         field("deadline", "/deadline_ms").shown_as(Format::With(format_time)),
         field("for", "/until_ms").shown_as(Format::With(format_time)),
     ]];
-
-    stored_as_json!();
 }
 
 fn format_time(ms: &serde_json::Value) -> Option<String> {

@@ -1,6 +1,5 @@
 //! A gate as a stored setting: its checks, its fields, and what an update of some of them implies for the others.
 
-use cluster_core::record::RegistryDocument;
 use gates::gate::{PublicKey, TrustRoot};
 use proto::finding::Severity;
 use proto::gate::{Exception, Gate, MAX_GATES, ScanCondition, TrustedIdentity, TrustedKey};
@@ -8,15 +7,14 @@ use proto::settings::DocumentId;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::documents::{Document, Fields, Format, field, fingerprint};
+use crate::documents::{Fields, Format, Setting, field, fingerprint};
 use crate::{Error, Result};
 
 /// Member of a compared gate from before format level 15. It stands in place of `uses_roles`, which people do not set.
 const UNSIGNED_JSON: &str = "passes_unsigned_json";
 
 /// Pulls are refused while a gate that applies to them cannot be read.
-impl Document for Gate {
-    const KIND: RegistryDocument = RegistryDocument::Gate;
+impl Setting for Gate {
     const NOUN: &'static str = "gate";
     const MAX_COUNT: usize = MAX_GATES;
     const FIELDS: Fields = &[&[
@@ -47,14 +45,6 @@ impl Document for Gate {
             compared[UNSIGNED_JSON] = true.into();
         }
         compared
-    }
-
-    fn read(text: &str) -> Option<Self> {
-        Gate::read(text).ok()
-    }
-
-    fn to_text(&self) -> Result<String> {
-        serde_json::to_string(self).map_err(Error::invalid)
     }
 
     fn check(&self) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use auth::actor::Actor;
-use cluster_core::record::RegistryDocument;
+use cluster_core::document::ImportRecord;
 use macros::boxed;
 use proto::admin::imports::{ImportInfo, NewImport};
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
@@ -93,7 +93,7 @@ async fn store(
     let (name, settings, is_new) = (edit.id, &*source.settings, edit.present.is_none());
     if is_new && mode == Mode::Store {
         // The removal of an earlier import with this name may have been interrupted.
-        records::remove_all(&control.metadata, registry, RegistryDocument::Imported, name).await?;
+        records::remove_all::<ImportRecord>(&control.metadata, registry, name).await?;
     }
     let of_login = match sealed {
         Some((id, sealed)) => {

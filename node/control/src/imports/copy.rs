@@ -7,7 +7,8 @@ use std::num::NonZeroUsize;
 
 use cluster_core::command::Command;
 use cluster_core::command::image::{ImageCommand, Pull};
-use cluster_core::record::{RegistryDocument, StorageClass};
+use cluster_core::document::{self, ImportRecord};
+use cluster_core::record::StorageClass;
 use cluster_core::state;
 use cluster_core::state::import::{TagPlan, is_wanted};
 use futures::future::BoxFuture;
@@ -236,7 +237,7 @@ impl<'a> RepositoryCopy<'a> {
                     .upstreams
                     .store()
                     .metadata()
-                    .propose(crate::records::deletion(&id.registry, RegistryDocument::Imported, record))
+                    .propose(document::deletion::<ImportRecord>(&id.registry, &record))
                     .await?;
             }
         }

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use cluster::StateReader;
 use cluster_core::command::removal::Removal;
+use cluster_core::document::{self, ImportRecord};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Cause, RegistryDocument, Source};
+use cluster_core::record::{Cause, Source};
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::import::author_name;
@@ -15,7 +16,6 @@ use store::image_deletion::{ImageDeletion, delete_planned};
 use super::error::ImportResult;
 use super::source::SourceRepository;
 use crate::expired_tags::ExpiredTags;
-use crate::records;
 
 /// Deletes the imported tags that are not in `listed`, the complete list of the source. Returns their number.
 pub(super) async fn follow_deletions(
@@ -70,9 +70,7 @@ pub(super) async fn follow_deletions(
             deleted += 1;
         }
         // Without its record, the tag is imported again if it returns.
-        metadata
-            .propose(records::deletion(&id.registry, RegistryDocument::Imported, records.id(&reference)))
-            .await?;
+        metadata.propose(document::deletion::<ImportRecord>(&id.registry, &records.id(&reference))).await?;
     }
     Ok(deleted)
 }

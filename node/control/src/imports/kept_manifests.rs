@@ -5,6 +5,7 @@
 
 use cluster::Metadata;
 use cluster_core::command::repository::MAX_DOCUMENT_BYTES;
+use cluster_core::document::{self, ImportRecord};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use cluster_core::state::import::record_id;
@@ -42,13 +43,16 @@ impl KeptManifests<'_> {
         let Ok(content) = str::from_utf8(content) else { return Ok(()) };
         let text = format!("{}\n{content}", manifest.kind.media_type());
         if text.len() <= MAX_DOCUMENT_BYTES {
-            self.metadata.propose(records::put(self.registry, KIND, self.id(digest), text)).await?;
+            self.metadata
+                .propose(document::put(self.registry, &self.id(digest), &ImportRecord(text)))
+                .await?;
         }
         Ok(())
     }
 
     pub(super) async fn remove_all(&self) -> Result<()> {
-        records::remove_all(self.metadata, self.registry, KIND, &record_id(self.import, FOLDER)).await
+        records::remove_all::<ImportRecord>(self.metadata, self.registry, &record_id(self.import, FOLDER))
+            .await
     }
 
     fn id(&self, digest: Digest) -> DocumentId {

@@ -22,8 +22,9 @@ use std::time::Duration;
 use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
+use cluster_core::document::ImportRecord;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::record::Job;
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::imports::{
@@ -41,7 +42,7 @@ use store::cache_rule::is_of_cache;
 use store::credential::StoredCredential;
 use upstream::Server;
 
-use crate::documents::{Document, Fields, Format, field, stored_as_json};
+use crate::documents::{Fields, Format, Setting, field};
 use crate::integrations::{FILTER_FIELDS, RegistryQuery, check_credential, check_registry, parse_name};
 use crate::job_run::info::job_document;
 use crate::{Control, Error, Result, credentials, records};
@@ -57,8 +58,7 @@ const NOT_FOUND: Error = Error::NotFound("there is no such import: `shoal import
 /// Time for the source to answer when an import is set.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-impl Document for Import {
-    const KIND: RegistryDocument = RegistryDocument::Import;
+impl Setting for Import {
     const NOUN: &'static str = "import";
     const MAX_COUNT: usize = 50;
     const FIELDS: Fields = &[
@@ -75,12 +75,6 @@ impl Document for Import {
         FILTER_FIELDS,
         &[field("semver", "/semver"), field("newest", "/newest")],
     ];
-
-    stored_as_json!();
-
-    fn jobs(&self, registry: &RegistryId, id: &DocumentId) -> Vec<Job> {
-        vec![Job::Import(registry.clone(), id.clone())]
-    }
 }
 
 fn authorize(control: &Control, actor: &Actor, registry: Option<&str>) -> Result<RegistryId> {
@@ -231,7 +225,7 @@ pub async fn remove(control: &Control, actor: &Actor, request: IntegrationRef) -
     // Continues if the client leaves: a large import has millions of records.
     let metadata = control.metadata.clone();
     let cleanup = control.node.tasks.spawn(async move {
-        if let Err(error) = records::remove_all(&metadata, &registry, RegistryDocument::Imported, &name).await {
+        if let Err(error) = records::remove_all::<ImportRecord>(&metadata, &registry, &name).await {
             tracing::warn!(import = %name, reason = %error_chain(&error), "cannot delete all records of a removed import");
         }
     });

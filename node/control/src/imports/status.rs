@@ -1,18 +1,17 @@
 //! Progress and failures of an import, as its job stores them. Their ids are listed in [`cluster_core::state::import`].
 
 use cluster::{Metadata, StateReader};
+use cluster_core::document::{self, Document, ImportRecord};
 use cluster_core::plan::problems::IncompleteImport;
 use cluster_core::record::{Job, RegistryDocument};
-use cluster_core::state;
 use cluster_core::state::import::{RepositoryRecords, record_id};
+use cluster_core::{json_document, state};
 use proto::admin::imports::{Pass, RefusedImages, Remark};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use store::{BATCH_SIZE, RegistryError, RegistryResult as Result};
-
-use crate::records;
 
 const KIND: RegistryDocument = RegistryDocument::Imported;
 /// Stands for a repository in the failures of closed lists of repositories.
@@ -31,6 +30,8 @@ pub(super) struct Progress {
     pub(super) settings_index: u64,
 }
 
+json_document!(Progress, Imported);
+
 /// Failures in one repository.
 #[derive(Serialize, Deserialize)]
 struct Failures {
@@ -39,6 +40,8 @@ struct Failures {
     #[serde(flatten)]
     list: RefusedImages,
 }
+
+json_document!(Failures, Imported);
 
 #[derive(Clone, Copy)]
 pub(super) struct Status<'a> {
@@ -53,17 +56,17 @@ impl Status<'_> {
     }
 
     pub(super) async fn store_progress(self, progress: &Progress) -> Result<()> {
-        self.store(record_id(self.name, "progress"), Some(to_text(progress)?)).await
+        self.store(record_id(self.name, "progress"), Some(progress)).await
     }
 
     /// Stores a record whose existence is all that it says.
     pub(super) async fn mark(self, id: DocumentId) -> Result<()> {
-        self.store(id, Some(String::new())).await
+        self.store(id, Some(&ImportRecord(String::new()))).await
     }
 
     /// Records that the source's repository `name` is copied.
     pub(super) async fn mark_copied(self, records: &RepositoryRecords, name: &str) -> Result<()> {
-        self.store(records.complete_id(), Some(name.to_owned())).await
+        self.store(records.complete_id(), Some(&ImportRecord(name.to_owned()))).await
     }
 
     /// Returns the names in the source that were copied or have failures. Some may be invalid.
@@ -93,11 +96,7 @@ impl Status<'_> {
         let failures =
             (!refused.is_empty()).then_some(Failures { repository, list: RefusedImages { refused, more } });
         let hash = Digest::of(Algorithm::Sha256, name.as_bytes()).hex();
-        self.store(
-            record_id(self.name, &format!("refused/{hash}")),
-            failures.as_ref().map(to_text).transpose()?,
-        )
-        .await
+        self.store(record_id(self.name, &format!("refused/{hash}")), failures.as_ref()).await
     }
 
     /// Forgets the failures of repositories that are no longer among `names`, which are sorted.
@@ -109,7 +108,7 @@ impl Status<'_> {
             outdated.extend((!is_current).then_some(id))
         })?;
         for id in outdated {
-            self.store(id, None).await?;
+            self.store::<Failures>(id, None).await?;
         }
         Ok(())
     }
@@ -153,12 +152,12 @@ impl Status<'_> {
     }
 
     /// Writes or deletes a record, unless it is so already.
-    async fn store(self, id: DocumentId, text: Option<String>) -> Result<()> {
+    async fn store<T: Document>(self, id: DocumentId, record: Option<&T>) -> Result<()> {
         let stored = state::document::document(&self.metadata.read_local()?, self.registry, KIND, &id)?;
-        if stored.map(|record| record.text) != text {
-            let command = match text {
-                Some(text) => records::put(self.registry, KIND, id, text),
-                None => records::deletion(self.registry, KIND, id),
+        if stored.map(|record| record.text) != record.map(T::to_text) {
+            let command = match record {
+                Some(record) => document::put(self.registry, &id, record),
+                None => document::deletion::<T>(self.registry, &id),
             };
             self.metadata.propose(command).await?;
         }
@@ -169,10 +168,6 @@ impl Status<'_> {
 fn progress(reader: &StateReader, registry: &RegistryId, name: &DocumentId) -> Result<Progress> {
     let record = state::document::document(reader, registry, KIND, &record_id(name, "progress"))?;
     Ok(record.and_then(|record| serde_json::from_str(&record.text).ok()).unwrap_or_default())
-}
-
-fn to_text(record: &impl Serialize) -> Result<String> {
-    serde_json::to_string(record).map_err(|_| RegistryError::Unexpected)
 }
 
 /// Returns an item that the import could not copy, and the reason.

@@ -20,7 +20,8 @@ use crate::dead_letter;
 use crate::documents::Stored;
 use auth::actor::Actor;
 use cluster::StateReader;
-use cluster_core::record::{Job, Outcome, RegistryDocument};
+use cluster_core::document::ExportRecord;
+use cluster_core::record::{Job, Outcome};
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::imports::{PageRequest, Verification};
@@ -142,7 +143,7 @@ pub async fn remove<T: IntegrationSettings>(
         let _ = control.metadata.propose(webhook::position::deletion(registry, name)?).await;
     }
     if let Job::Export(registry, name) = &job {
-        records::remove_all(&control.metadata, registry, RegistryDocument::Exported, name).await?;
+        records::remove_all::<ExportRecord>(&control.metadata, registry, name).await?;
     }
     Ok(IntegrationCreated { job: job.to_string(), secret: None, team: None })
 }

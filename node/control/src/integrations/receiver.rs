@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
-use cluster_core::record::{Change, EventRecord, RegistryDocument};
+use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
 use member::secrets::SecretStore;
 use outgoing::{
@@ -91,6 +91,8 @@ pub struct StoredWebhook {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) team: Option<GrantPattern>,
 }
+
+cluster_core::json_document!(StoredWebhook, Webhook, jobs: |_, registry, id| vec![Job::Webhook(registry.clone(), id.clone())]);
 
 impl StoredWebhook {
     /// Moves the URL from `webhook` to `encrypted_url`. A text that is no URL takes its place.

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
-use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::record::Job;
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
 use proto::admin::setting::Difference;
@@ -24,7 +24,7 @@ use super::exporter::Exporter;
 use super::manager::Manager;
 use super::receiver::{StoredWebhook, WebhookReceiver};
 use super::scanner::Adapter;
-use crate::documents::{Document, Edit, Field, Fields, Format, Members, field, stored_as_json};
+use crate::documents::{Edit, Field, Fields, Format, Members, Setting, field};
 use crate::random::random;
 use crate::{Control, Error, Result};
 
@@ -41,25 +41,6 @@ type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
 const MAX_INTEGRATIONS: usize = 50;
 /// So that one lead cannot take all places.
 const MAX_WEBHOOKS_OF_LEAD: usize = 10;
-
-/// Makes a type the document of an integration, which has a job of this kind.
-macro_rules! integration_document {
-    ($document:ty, $kind:ident, $noun:literal, $($items:tt)*) => {
-        impl Document for $document {
-            const KIND: RegistryDocument = RegistryDocument::$kind;
-            const NOUN: &'static str = $noun;
-            const MAX_COUNT: usize = MAX_INTEGRATIONS;
-
-            $($items)*
-
-            stored_as_json!();
-
-            fn jobs(&self, registry: &RegistryId, id: &DocumentId) -> Vec<Job> {
-                vec![Job::$kind(registry.clone(), id.clone())]
-            }
-        }
-    };
-}
 
 /// Fields of an [`ImageFilter`] in the member `selection`.
 pub(crate) const FILTER_FIELDS: &[Field] = &[
@@ -88,8 +69,9 @@ const EXPORT_FIELDS: &[Field] = &[
 const SCANNER_FIELDS: &[Field] =
     &[field("target", "/url"), field("pulls-from", "/registry"), field("credential", "/credential")];
 
-integration_document! {
-    StoredWebhook, Webhook, "webhook",
+impl Setting for StoredWebhook {
+    const NOUN: &'static str = "webhook";
+    const MAX_COUNT: usize = MAX_INTEGRATIONS;
     const FIELDS: Fields = &[WEBHOOK_FIELDS, FILTER_FIELDS];
 
     fn compared(&self, _: &DocumentId) -> Value {
@@ -97,8 +79,18 @@ integration_document! {
         compared_webhook(&Webhook { authorization, ..self.webhook.clone() }, self.team.as_ref())
     }
 }
-integration_document! { Export, Export, "export", const FIELDS: Fields = &[EXPORT_FIELDS, FILTER_FIELDS]; }
-integration_document! { Scanner, Scanner, "scanner", const FIELDS: Fields = &[SCANNER_FIELDS, FILTER_FIELDS]; }
+
+impl Setting for Export {
+    const NOUN: &'static str = "export";
+    const MAX_COUNT: usize = MAX_INTEGRATIONS;
+    const FIELDS: Fields = &[EXPORT_FIELDS, FILTER_FIELDS];
+}
+
+impl Setting for Scanner {
+    const NOUN: &'static str = "scanner";
+    const MAX_COUNT: usize = MAX_INTEGRATIONS;
+    const FIELDS: Fields = &[SCANNER_FIELDS, FILTER_FIELDS];
+}
 
 fn compared_webhook(webhook: &Webhook, team: Option<&GrantPattern>) -> Value {
     let mut compared = json!(webhook);
@@ -110,7 +102,7 @@ fn compared_webhook(webhook: &Webhook, team: Option<&GrantPattern>) -> Value {
 pub trait IntegrationSettings:
     Clone + Serialize + DeserializeOwned + JsonSchema + Send + Sync + 'static
 {
-    type Stored: Document;
+    type Stored: Setting;
     /// Returns the job that runs an integration.
     const JOB: fn(RegistryId, DocumentId) -> Job;
 

@@ -3,8 +3,7 @@
 //! Each signing profile has one key. The signatures have cosign's format, so gates and `cosign verify --key` accept
 //! them.
 
-use cluster_core::command::Command;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
+use cluster_core::document::Document as _;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -28,8 +27,6 @@ use store::{ManifestRefusal, OWN_AUTHOR, RegistryError, RegistryResult as Result
 
 use crate::job_run::error::JobError;
 
-const DOCUMENT_KIND: RegistryDocument = RegistryDocument::SigningKey;
-
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SigningError {
     /// The key cannot be decrypted, or no key can be stored.
@@ -51,13 +48,15 @@ impl From<SigningError> for JobError {
 }
 
 /// Key of a signing profile as it is stored, in JSON.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct StoredKey {
     /// Public key, in PEM.
     pem: String,
     #[serde(flatten)]
     private: EncryptedSecret,
 }
+
+cluster_core::json_document!(StoredKey, SigningKey);
 
 /// Returns the ARNs of the profiles that sign images of a repository.
 pub(crate) fn signing_profiles(
@@ -74,9 +73,9 @@ pub(crate) fn signing_profiles(
 /// Returns the public keys of all signing profiles of a registry, with their ARNs.
 pub(crate) fn signing_keys(store: &Store, registry_id: &RegistryId) -> Result<Vec<TrustedKey>> {
     let reader = store.metadata().read_local()?;
-    let stored = state::document::documents(&reader, registry_id, DOCUMENT_KIND, None, usize::MAX)?;
+    let stored = state::document::documents(&reader, registry_id, StoredKey::KIND, None, usize::MAX)?;
     let keys = stored.items.into_iter().filter_map(|(id, document)| {
-        let StoredKey { pem, .. } = serde_json::from_str(&document.text).ok()?;
+        let pem = StoredKey::from_text(&document.text)?.pem;
         Some(TrustedKey { name: id.to_string(), pem, from: None, until: None })
     });
     Ok(keys.collect())
@@ -138,19 +137,17 @@ async fn signing_key(
     registry_id: &RegistryId,
     profile: &DocumentId,
 ) -> Result<EcdsaKeyPair, SigningError> {
-    let find = async || {
-        let reader = store.metadata().read().await.map_err(RegistryError::from)?;
-        state::document::document(&reader, registry_id, DOCUMENT_KIND, profile).map_err(RegistryError::from)
-    };
-    let stored = match find().await? {
-        Some(stored) => stored,
+    let documents = store.metadata().documents(registry_id);
+    let stored = match documents.record::<StoredKey>(profile).await.map_err(RegistryError::from)? {
+        Some(record) => StoredKey::from_text(&record.text),
         None => {
-            make_signing_key(store, registry_id, profile).await?;
-            // Another node may have created a key first.
-            find().await?.ok_or(SigningError::Unusable)?
+            let new = make_signing_key(store, registry_id, profile).await?;
+            // Another node may have stored a key first.
+            let keep_first = |first: Option<StoredKey>| first.or_else(|| Some(new.clone()));
+            documents.update(profile, keep_first).await.map_err(RegistryError::from)?
         }
     };
-    let StoredKey { private, .. } = serde_json::from_str(&stored.text).map_err(|_| SigningError::Unusable)?;
+    let private = stored.ok_or(SigningError::Unusable)?.private;
     let private = store
         .outbound()
         .secrets
@@ -163,25 +160,13 @@ async fn make_signing_key(
     store: &Store,
     registry_id: &RegistryId,
     profile: &DocumentId,
-) -> Result<(), SigningError> {
+) -> Result<StoredKey, SigningError> {
     let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
     let private = private.map_err(|_| SecretsError::NoRandomness)?;
     let pem = p256_pem(parse_key_pair(private.as_ref())?.public_key().as_ref());
     let secrets = &store.outbound().secrets;
     let private = secrets.seal(&SecretKind::SigningKey.owner(registry_id, profile), private.as_ref()).await?;
-    let text = serde_json::to_string(&StoredKey { pem, private }).map_err(|_| SigningError::Unusable)?;
-    let (id, condition) = (profile.clone(), DocumentCondition::Create);
-    let put = PutRegistryDocument {
-        registry: registry_id.clone(),
-        kind: DOCUMENT_KIND,
-        id,
-        text,
-        condition,
-        jobs: Vec::new(),
-    };
-    let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
-    store.metadata().propose(command).await.map_err(RegistryError::from)?;
-    Ok(())
+    Ok(StoredKey { pem, private })
 }
 
 fn parse_key_pair(private: &[u8]) -> Result<EcdsaKeyPair, SigningError> {

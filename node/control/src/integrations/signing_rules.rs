@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
+use cluster_core::document::Document as _;
+use cluster_core::json_document;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
+use cluster_core::record::{Change, EventRecord, Job};
 use cluster_core::state;
 use gates::gate::gate_input::signed_by;
 use macros::boxed;
@@ -20,7 +22,7 @@ use serde_json::Value;
 
 use super::signer;
 use crate::dead_letter::DeadLetters;
-use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
+use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
 
@@ -34,20 +36,15 @@ struct SigningConfiguration {
     configuration: Value,
 }
 
-impl Document for SigningConfiguration {
-    const KIND: RegistryDocument = RegistryDocument::Signing;
+json_document!(SigningConfiguration, Signing, jobs: |_, registry, _| vec![Job::Signing(registry.clone())]);
+
+impl Setting for SigningConfiguration {
     const NOUN: &'static str = "signing configuration";
     const FIELDS: Fields = JSON_FIELDS;
 
-    stored_as_json!();
-
     fn check(&self) -> Result<()> {
-        let rules = SigningRules::read(&self.to_text()?);
+        let rules = SigningRules::read(&self.to_text());
         rules.map(drop).map_err(|error| Error::invalid_member("signingConfiguration", error))
-    }
-
-    fn jobs(&self, registry: &RegistryId, _: &DocumentId) -> Vec<Job> {
-        vec![Job::Signing(registry.clone())]
     }
 }
 

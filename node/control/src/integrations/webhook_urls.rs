@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand, Response};
+use cluster::documents::Replacing;
 use cluster_core::record::{Job, JobDocument};
 use cluster_core::state;
 use macros::boxed;
@@ -56,16 +55,7 @@ async fn encrypt(store: &Store, job: &Job) -> anyhow::Result<()> {
         return Ok(());
     }
     stored.encrypt_url(&store.outbound().secrets, registry_id, &id).await?;
-    let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
-        registry: registry_id.clone(),
-        kind,
-        id,
-        text: serde_json::to_string(&stored)?,
-        condition: DocumentCondition::Replace(document.changed_index),
-        jobs: vec![job.clone()],
-    });
-    let response = store.metadata().propose(Command::Repository(Box::new(put))).await?;
-    anyhow::ensure!(matches!(response, Response::DocumentStored { .. }), "refused: {response:?}");
+    store.metadata().documents(registry_id).store(&id, &stored, Replacing::AsRead(Some(&document))).await?;
     tracing::info!(%job, "encrypted the URL of a webhook");
     Ok(())
 }

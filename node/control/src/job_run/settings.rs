@@ -2,14 +2,13 @@
 //! cause of a failure.
 
 use cluster::{Metadata, StateReader};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand};
-use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
+use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
+use futures::future::try_join_all;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde_json::Value;
-use store::{RegistryResult as Result, propose_all};
+use store::RegistryResult as Result;
 
 /// Returns the time of the last change. 0: the job has no settings.
 pub(crate) fn changed_ms(reader: &StateReader, job: &Job) -> Result<u64> {
@@ -17,7 +16,7 @@ pub(crate) fn changed_ms(reader: &StateReader, job: &Job) -> Result<u64> {
     let Some(record) = state::document::document(reader, own.registry, own.kind, &own.id)? else {
         return Ok(0);
     };
-    let Some(id) = credential(&record) else { return Ok(record.changed_ms) };
+    let Some(id) = credential(&record.text) else { return Ok(record.changed_ms) };
     let login = state::document::document(reader, own.registry, RegistryDocument::Credential, &id)?;
     Ok(record.changed_ms.max(login.map_or(0, |login| login.changed_ms)))
 }
@@ -28,31 +27,18 @@ pub(crate) async fn note_new_login(
     registry: &RegistryId,
     id: &DocumentId,
 ) -> Result<()> {
-    let commands = puts_of_users(&metadata.read_local()?, registry, id)?;
-    propose_all(metadata, commands.into_iter()).await?;
+    let jobs = state::event_consumer::event_consumers(&metadata.read_local()?, registry)?;
+    let documents = metadata.documents(registry);
+    let of_user = |text: &str| (credential(text).as_ref() == Some(id)).then(|| text.to_owned());
+    let updates: Vec<_> = jobs
+        .iter()
+        .filter_map(Job::document)
+        .map(async |own| documents.update_text(own.kind, &own.id, of_user).await)
+        .collect();
+    try_join_all(updates).await?;
     Ok(())
 }
 
-fn puts_of_users(reader: &StateReader, registry: &RegistryId, id: &DocumentId) -> Result<Vec<Command>> {
-    let mut commands = Vec::new();
-    for job in state::event_consumer::event_consumers(reader, registry)? {
-        let Some(own) = job.document() else { continue };
-        let record = state::document::document(reader, registry, own.kind, &own.id)?;
-        let Some(record) = record.filter(|record| credential(record).as_ref() == Some(id)) else { continue };
-        let put = PutRegistryDocument {
-            registry: registry.clone(),
-            kind: own.kind,
-            id: own.id,
-            text: record.text,
-            condition: DocumentCondition::Replace(record.changed_index),
-            // A document with a credential has only this job.
-            jobs: vec![job.clone()],
-        };
-        commands.push(Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put))));
-    }
-    Ok(commands)
-}
-
-fn credential(record: &DocumentRecord) -> Option<DocumentId> {
-    record.text.parse::<Value>().ok()?["credential"].as_str()?.parse().ok()
+fn credential(text: &str) -> Option<DocumentId> {
+    text.parse::<Value>().ok()?["credential"].as_str()?.parse().ok()
 }

@@ -1,25 +1,24 @@
 //! Principals whose pulls do not count as a use of an image, such as scanners.
 
 use auth::actor::Actor;
-use cluster_core::record::RegistryDocument;
+use cluster_core::json_document;
 use macros::boxed;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
-use crate::documents::{Document, DocumentPage, Selection, Stored, stored_as_json};
+use crate::documents::{DocumentPage, Selection, Setting, Stored};
 use crate::{Control, Result};
 
 /// Its name is the ARN of the principal.
 #[derive(Serialize, Deserialize)]
 pub struct Exclusion {}
 
-impl Document for Exclusion {
-    const KIND: RegistryDocument = RegistryDocument::PullTimeExclusion;
-    const NOUN: &'static str = "exclusion";
+json_document!(Exclusion, PullTimeExclusion);
 
-    stored_as_json!();
+impl Setting for Exclusion {
+    const NOUN: &'static str = "exclusion";
 }
 
 #[boxed]

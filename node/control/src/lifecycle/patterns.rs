@@ -2,7 +2,7 @@
 //! rights for creation templates, which can do the same, or `admin` on the pattern. Existing repositories are never changed here.
 
 use auth::actor::Actor;
-use cluster_core::record::RegistryDocument;
+use cluster_core::text_document;
 use macros::boxed;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
 use proto::admin::setting::Difference;
@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::policies::{check_new, compared};
 use crate::access::delegation::Delegation;
-use crate::documents::{Document, Fields, JSON_FIELDS, Mode, Stored, stored_as_text};
+use crate::documents::{Fields, JSON_FIELDS, Mode, Setting, Stored};
 use crate::{Control, Error, Result};
 
 const READ_ACTION: Ecr = Ecr::DescribeRepositoryCreationTemplates;
@@ -24,8 +24,9 @@ const READ_ACTION: Ecr = Ecr::DescribeRepositoryCreationTemplates;
 /// A lifecycle policy. Its name is the pattern.
 struct PatternPolicy(String);
 
-impl Document for PatternPolicy {
-    const KIND: RegistryDocument = RegistryDocument::LifecyclePattern;
+text_document!(PatternPolicy, LifecyclePattern);
+
+impl Setting for PatternPolicy {
     const NOUN: &'static str = "lifecycle pattern";
     /// All patterns of a registry are read whenever one of its repositories is created.
     const MAX_COUNT: usize = 100;
@@ -34,8 +35,6 @@ impl Document for PatternPolicy {
     fn compared(&self, _: &DocumentId) -> serde_json::Value {
         compared(&self.0)
     }
-
-    stored_as_text!();
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use auth::provider::ProviderCache;
+use cluster_core::document::Document as _;
 use cluster_core::node_report::{MAX_REFUSED_LOGINS, RefusedLogin};
-use cluster_core::record::RegistryDocument::PullThroughCacheRule;
 use cluster_core::state;
-use proto::upstream::upstream_url;
-use serde_json::Value;
+use proto::cache_rule::CacheRule;
 use store::RegistryResult as Result;
 use upstream::Upstreams;
 use upstream::server::{refused_login, registries_with_refusals};
@@ -22,12 +21,11 @@ pub(super) fn refused_logins(upstreams: &Upstreams, providers: &ProviderCache) -
     }
     for registry in registries_with_refusals(upstreams) {
         for (prefix, rule) in
-            state::document::documents(&reader, &registry, PullThroughCacheRule, None, usize::MAX)?.items
+            state::document::documents(&reader, &registry, CacheRule::KIND, None, usize::MAX)?.items
         {
-            let rule: Value = serde_json::from_str(&rule.text).unwrap_or_default();
-            let login = rule["upstreamRegistryUrl"].as_str().zip(rule["credentialArn"].as_str());
+            let Some(rule) = CacheRule::from_text(&rule.text) else { continue };
             if let Some(reason) =
-                login.and_then(|(url, arn)| refused_login(upstreams, &registry, &upstream_url(url), arn))
+                rule.credential().and_then(|arn| refused_login(upstreams, &registry, &rule.url(), arn))
             {
                 add(false, registry.to_string(), prefix.to_string(), reason);
             }

@@ -5,15 +5,20 @@ use std::time::Duration;
 use auth::actor::Actor;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, Response};
+use cluster_core::document::times;
+use cluster_core::state::document::{dated_after, registries};
 use cluster_core::state::rewind::MIN_REWIND_MS;
+use futures::future::try_join_all;
 use macros::boxed;
 use proto::admin::time::ClusterTime;
 use runtime::wall_clock::now_ms;
+use store::BATCH_SIZE;
+use tokio::task::block_in_place;
 
 use super::status::Monitors;
-use crate::access::providers;
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::{Control, Error, Result};
+use crate::scans::vulndb;
+use crate::{Control, Error, Result, backup};
 
 /// Largest difference between this node's clock and those of most voters, in milliseconds. Their reports are some
 /// seconds old, and a time that is ahead advances at half speed.
@@ -64,7 +69,8 @@ pub async fn repair(control: &Control, actor: &Actor, monitors: Monitors) -> Res
         }
     }
     // Also without a rewind, so that a repetition completes a repair that was interrupted.
-    providers::redate_logouts(control, actor, clock.now_ms() / 1000).await?;
+    start_overdue_jobs(control).await?;
+    set_documents_back(control).await?;
     Ok(ClusterTime { cluster_ms: clock.now_ms(), node_ms: now_ms(), ahead_ms: None, set_back_ms })
 }
 
@@ -86,4 +92,42 @@ async fn rewind(control: &Control) -> Result<()> {
         tokio::time::sleep(RETRY_DELAY).await;
     }
     Err(Error::conflict("the cluster's time is still ahead: check the clocks, and try again"))
+}
+
+/// A backup or an update of advisories is due if the last one is dated in the future. Once that date is the present, it
+/// would wait for a whole interval, however old the last one really is.
+async fn start_overdue_jobs(control: &Control) -> Result<()> {
+    let (reader, now_ms) = (control.metadata.read().await?, control.now_ms());
+    let due = [backup::due_request(&reader, now_ms)?, vulndb::stored::due_request(&reader, now_ms)?];
+    drop(reader);
+    for request in due.into_iter().flatten() {
+        control.propose(Command::Job(Box::new(request))).await?;
+    }
+    Ok(())
+}
+
+/// Sets the times inside documents back, by ordinary updates.
+async fn set_documents_back(control: &Control) -> Result<()> {
+    let metadata = &control.metadata;
+    let all = registries(&metadata.read().await?)?;
+    for registry in all {
+        let documents = &metadata.documents(&registry);
+        let late = block_in_place(|| {
+            Ok::<_, Error>(dated_after(&metadata.read_local()?, &registry, control.now_ms())?)
+        })?;
+        for batch in late.chunks(BATCH_SIZE) {
+            // Each update reads the clock again, so that it leaves a time alone that was stored meanwhile.
+            let updates: Vec<_> = batch
+                .iter()
+                .map(|(kind, id)| {
+                    documents.update_text(*kind, id, |text| times::set_back(*kind, text, control.now_ms()))
+                })
+                .collect();
+            try_join_all(updates).await?;
+        }
+        if !late.is_empty() {
+            tracing::info!(%registry, documents = late.len(), "set the times in settings and records of jobs back");
+        }
+    }
+    Ok(())
 }

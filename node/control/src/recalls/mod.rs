@@ -30,7 +30,7 @@ use upstream::assignment::drop_outdated_pending_tags;
 use upstream::{ignores_upstream, upstream_of};
 
 use crate::audit_trail::Trail;
-use crate::documents::{Document, Fields, Mode, Stored, field, stored_as_json};
+use crate::documents::{Fields, Mode, Setting, Stored, field};
 use crate::names::parse_image_reference;
 use crate::{Control, Error, Result};
 use search::{Affected, Contents};
@@ -38,8 +38,7 @@ use search::{Affected, Contents};
 /// Maximum number of events for one recall. More would push other events out of the log.
 const MAX_EVENTS: usize = 1000;
 
-impl Document for Recall {
-    const KIND: RegistryDocument = RegistryDocument::Recall;
+impl Setting for Recall {
     const NOUN: &'static str = "recall";
     const MAX_COUNT: usize = MAX_RECALLS;
     const FIELDS: Fields = &[&[field("reason", "/reason"), field("image", "/image")]];
@@ -47,8 +46,6 @@ impl Document for Recall {
     fn compared(&self, _: &DocumentId) -> Value {
         json!({"reason": self.reason, "image": self.image})
     }
-
-    stored_as_json!();
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -309,7 +306,8 @@ async fn announce(
 }
 
 fn changed_index(control: &Control, stored: &Stored<Recall>) -> Result<u64> {
-    let document = control.store.document(control.default_registry(), Recall::KIND, &stored.id)?;
+    let document =
+        control.store.document(control.default_registry(), RegistryDocument::Recall, &stored.id)?;
     Ok(document.ok_or_else(|| Error::conflict("another request has just removed the recall"))?.changed_index)
 }
 

@@ -7,11 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster::{Metadata, StateReader};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::TagSelection;
-use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, StateResult};
 use futures::StreamExt as _;
 use proto::identity::RegistryId;
@@ -23,7 +20,6 @@ use store::tagged_images::{TaggedImage, images};
 use super::JobContext;
 use super::rules::rules;
 use super::steps::Replication;
-use crate::documents::Document as _;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::push_order::{PushOrder, PushTicket};
@@ -171,44 +167,10 @@ async fn update_document(
     id: &DocumentId,
     change: impl Fn(&mut Backfill),
 ) -> Result<Option<Backfill>, RegistryError> {
-    let kind = RegistryDocument::Backfill;
-    loop {
-        let Some(document) = state::document::document(&metadata.read().await?, registry, kind, id)? else {
-            return Ok(None);
-        };
-        let mut backfill: Backfill =
-            serde_json::from_str(&document.text).map_err(|_| RegistryError::Unexpected)?;
-        let before = backfill.clone();
+    let change = |backfill: Option<Backfill>| {
+        let mut backfill = backfill?;
         change(&mut backfill);
-        if backfill == before {
-            return Ok(Some(backfill));
-        }
-        let command =
-            put_command(registry, id, &backfill, DocumentCondition::Replace(document.changed_index))?;
-        match metadata.propose(command).await? {
-            Response::DocumentStored { .. } => return Ok(Some(backfill)),
-            Response::RepositoryRefused(RepositoryRefusal::DocumentChanged) => {}
-            Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => return Ok(None),
-            _ => return Err(RegistryError::Unexpected),
-        }
-    }
-}
-
-/// Returns the command that stores the document of a backfill.
-fn put_command(
-    registry: &RegistryId,
-    id: &DocumentId,
-    backfill: &Backfill,
-    condition: DocumentCondition,
-) -> Result<Command, RegistryError> {
-    let text = serde_json::to_string(backfill).map_err(|_| RegistryError::Unexpected)?;
-    let put = PutRegistryDocument {
-        registry: registry.clone(),
-        kind: RegistryDocument::Backfill,
-        id: id.clone(),
-        text,
-        condition,
-        jobs: backfill.jobs(registry, id),
+        Some(backfill)
     };
-    Ok(Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put))))
+    Ok(metadata.documents(registry).update(id, change).await?)
 }

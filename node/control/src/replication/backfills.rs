@@ -3,7 +3,6 @@
 use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::image::{ImageEntry, NameCursor};
 use macros::boxed;
@@ -15,7 +14,7 @@ use proto::settings::DocumentId;
 use runtime::telemetry::request_id::RequestId;
 
 use super::rules::rules;
-use crate::documents::{Document, Stored, refused, stored_as_json};
+use crate::documents::{Setting, Stored, refused};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, DocumentRefusal, Error, Result};
 
@@ -26,15 +25,8 @@ const RETENTION_MS: u64 = 90 * 24 * 60 * 60 * 1000;
 /// Maximum number of image names that are read for one page of results. At this limit, the page ends early.
 const MAX_NAMES_READ: usize = 10_000;
 
-impl Document for Backfill {
-    const KIND: RegistryDocument = RegistryDocument::Backfill;
+impl Setting for Backfill {
     const NOUN: &'static str = "replication backfill";
-
-    stored_as_json!();
-
-    fn jobs(&self, registry: &RegistryId, id: &DocumentId) -> Vec<Job> {
-        Vec::from_iter((!self.status.is_over()).then(|| Job::Backfill(registry.clone(), id.clone())))
-    }
 }
 
 #[boxed]

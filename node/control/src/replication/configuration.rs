@@ -2,9 +2,11 @@
 
 use auth::actor::Actor;
 use cluster_core::command::image::ImageIdentifier;
+use cluster_core::document::Document as _;
+use cluster_core::json_document;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::is_replicated;
-use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
+use cluster_core::record::{Change, EventRecord, Job};
 use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
@@ -16,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::rules::rules;
-use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
+use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
 
@@ -36,28 +38,25 @@ struct Configuration {
 
 impl Configuration {
     fn rules(&self) -> Result<ReplicationRules> {
-        ReplicationRules::read(&self.to_text()?).map_err(|error| Error::invalid_member(MEMBER, error))
+        ReplicationRules::read(&self.to_text()).map_err(|error| Error::invalid_member(MEMBER, error))
     }
 }
 
+json_document!(Configuration, Replication, jobs: |configuration, registry, _| {
+    let destinations = configuration.rules().into_iter().flat_map(|rules| rules.destinations());
+    destinations.map(|to| Job::Replication(registry.clone(), to)).collect()
+});
+
 /// Replication stops while its configuration cannot be read.
-impl Document for Configuration {
-    const KIND: RegistryDocument = RegistryDocument::Replication;
+impl Setting for Configuration {
     const NOUN: &'static str = "replication configuration";
     const FIELDS: Fields = JSON_FIELDS;
-
-    stored_as_json!();
 
     fn check(&self) -> Result<()> {
         if self.rules()?.destinations().len() > MAX_DESTINATIONS {
             return Err(Error::Invalid(format!("A registry has at most {MAX_DESTINATIONS} destinations")));
         }
         Ok(())
-    }
-
-    fn jobs(&self, registry: &RegistryId, _: &DocumentId) -> Vec<Job> {
-        let destinations = self.rules().into_iter().flat_map(|rules| rules.destinations());
-        destinations.map(|to| Job::Replication(registry.clone(), to)).collect()
     }
 }
 

@@ -4,8 +4,9 @@ use auth::actor::Actor;
 use bytes::Bytes;
 use cluster_core::command::RepositoryCommand;
 use cluster_core::command::repository::MAX_DOCUMENT_BYTES;
+use cluster_core::json_document;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{RegistryDocument, RepositoryDocument, RepositorySettings};
+use cluster_core::record::{RepositoryDocument, RepositorySettings};
 use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
@@ -17,7 +18,7 @@ use store::delete::delete_blob;
 use store::system_files::store_blob;
 
 use super::{IfNotEmpty, create_with_settings, deletion};
-use crate::documents::{Document, Members, stored_as_json};
+use crate::documents::{Members, Setting};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::read_repository;
 use crate::{Control, Error, Result};
@@ -25,11 +26,10 @@ use crate::{Control, Error, Result};
 #[derive(Serialize, Deserialize)]
 struct RegistryCatalogData(Members);
 
-impl Document for RegistryCatalogData {
-    const KIND: RegistryDocument = RegistryDocument::CatalogData;
-    const NOUN: &'static str = "catalog data";
+json_document!(RegistryCatalogData, CatalogData);
 
-    stored_as_json!();
+impl Setting for RegistryCatalogData {
+    const NOUN: &'static str = "catalog data";
 }
 
 #[boxed]

@@ -4,8 +4,8 @@
 use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
+use cluster_core::json_document;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RegistryDocument;
 use cluster_core::state::{quota, usage};
 use macros::boxed;
 use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::access::delegation::ReportScope;
-use crate::documents::{Document, Fields, JSON_FIELDS, Stored, stored_as_json};
+use crate::documents::{Fields, JSON_FIELDS, Setting, Stored};
 use crate::{Control, Error, Result, unmatched};
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -33,8 +33,9 @@ pub struct QuotaQuery {
 #[derive(Serialize, Deserialize)]
 struct QuotaLimit(u64);
 
-impl Document for QuotaLimit {
-    const KIND: RegistryDocument = RegistryDocument::Quota;
+json_document!(QuotaLimit, Quota);
+
+impl Setting for QuotaLimit {
     const NOUN: &'static str = "quota";
     const FIELDS: Fields = JSON_FIELDS;
 
@@ -42,8 +43,6 @@ impl Document for QuotaLimit {
         let quota = id.as_str().split('/').next().and_then(|name| name.parse::<Quota>().ok());
         json!({"limit": quota.map_or_else(|| self.0.to_string(), |quota| quota.format_exactly(self.0))})
     }
-
-    stored_as_json!();
 }
 
 enum Scope {

@@ -1,7 +1,7 @@
 //! Creation templates: settings for repositories that a push, a replication or a pull-through cache creates.
 
 use auth::actor::Actor;
-use cluster_core::record::RegistryDocument;
+use cluster_core::json_document;
 use macros::boxed;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
@@ -11,9 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::access::resource_policies::{check_policy, require_role};
-use crate::documents::{
-    Document, DocumentPage, Fields, JSON_FIELDS, Members, Selection, Stored, refused, stored_as_json,
-};
+use crate::documents::{DocumentPage, Fields, JSON_FIELDS, Members, Selection, Setting, Stored, refused};
 use crate::lifecycle::policies::check_new;
 use crate::{Control, DocumentRefusal, Error, Result};
 
@@ -24,13 +22,12 @@ const FILTERS: &str = "imageTagMutabilityExclusionFilters";
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Template(pub Members);
 
+json_document!(Template, CreationTemplate);
+
 /// A push that would create a repository is refused while its template cannot be read.
-impl Document for Template {
-    const KIND: RegistryDocument = RegistryDocument::CreationTemplate;
+impl Setting for Template {
     const NOUN: &'static str = "template";
     const FIELDS: Fields = JSON_FIELDS;
-
-    stored_as_json!();
 
     fn check(&self) -> Result<()> {
         let filters = self.0.get(FILTERS).and_then(Value::as_array).into_iter().flatten();

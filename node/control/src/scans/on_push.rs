@@ -3,8 +3,8 @@
 
 use auth::actor::Actor;
 use cluster_core::command::repository::RepositoryCommand;
+use cluster_core::json_document;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::scan::{ScanOnPush, ScanOnPushPatterns};
@@ -16,19 +16,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
+use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::{Control, Error, Result};
 
 /// ECR's `RegistryScanningConfiguration`, as it was sent.
 #[derive(Serialize, Deserialize)]
 struct ScanningConfiguration(Value);
 
-impl Document for ScanningConfiguration {
-    const KIND: RegistryDocument = RegistryDocument::Scanning;
+json_document!(ScanningConfiguration, Scanning);
+
+impl Setting for ScanningConfiguration {
     const NOUN: &'static str = "scanning configuration";
     const FIELDS: Fields = JSON_FIELDS;
-
-    stored_as_json!();
 
     fn check(&self) -> Result<()> {
         let mut rules = self.0["rules"].as_array().into_iter().flatten();

@@ -16,8 +16,6 @@ pub struct CurrentBucket {
     /// Registry of the document and of the credential.
     pub registry: RegistryId,
     pub created_ms: u64,
-    /// Index of the log entry that last changed the document.
-    pub changed_index: u64,
 }
 
 impl CurrentBucket {
@@ -34,8 +32,7 @@ impl CurrentBucket {
         Ok(document.and_then(|document| {
             let stored: StoredBucket = serde_json::from_str(&document.text).ok()?;
             let is_own = stored.cluster_id == format_cluster_id(cluster.cluster_id);
-            let (created_ms, changed_index) = (document.created_ms, document.changed_index);
-            Some(Self { record, stored, is_own, registry: cluster.registry, created_ms, changed_index })
+            Some(Self { record, stored, is_own, registry: cluster.registry, created_ms: document.created_ms })
         }))
     }
 

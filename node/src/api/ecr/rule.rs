@@ -1,10 +1,10 @@
 //! Pull-through cache rules.
 
-use control::caches::rules::{self, CacheRule};
+use control::caches::rules;
 use control::documents::Stored;
+use proto::cache_rule::CacheRule;
 use proto::ecr::{Exception, Failure, Output};
 use proto::settings::{DocumentId, Quota};
-use proto::upstream::{ALLOW_MEMBER, DENY_MEMBER, TAG_TTL_MEMBER};
 use upstream::CacheRuleError;
 
 use super::failure::{EcrResult, cache_rule_not_found, limit_exceeded, server_failure};
@@ -15,10 +15,18 @@ const PREFIXES: &str = "ecrRepositoryPrefixes";
 
 /// Builds the description of a rule, except the members in `without`.
 fn rule_output(call: &EcrRequest<'_>, rule: &Stored<CacheRule>, without: &[&str]) -> Output {
-    let is_shown =
-        |name: &str| ![TAG_TTL_MEMBER, ALLOW_MEMBER, DENY_MEMBER].contains(&name) && !without.contains(&name);
-    let kept = rule.value.0.iter().filter(|(name, _)| is_shown(name));
-    let output = kept.fold(call.registry_output(), |output, (name, value)| output.with(name, value.clone()));
+    let CacheRule { credential_arn, custom_role_arn, upstream_registry, upstream_repository_prefix, .. } =
+        &rule.value;
+    let members = [
+        ("credentialArn", credential_arn.as_ref()),
+        ("customRoleArn", custom_role_arn.as_ref()),
+        ("upstreamRegistry", upstream_registry.as_ref()),
+        ("upstreamRegistryUrl", Some(&rule.value.upstream_registry_url)),
+        ("upstreamRepositoryPrefix", upstream_repository_prefix.as_ref()),
+    ];
+    let shown = members.into_iter().filter(|(name, _)| !without.contains(name));
+    let output =
+        shown.fold(call.registry_output(), |output, (name, value)| output.with(name, value.cloned()));
     output.with(PREFIX, rule.id.as_str())
 }
 

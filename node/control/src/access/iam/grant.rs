@@ -1,12 +1,13 @@
 //! Grants and revokes rights on repositories. A grant is a statement in an ordinary policy, so one access decision
 //! covers grants and policies (`proto::grant`).
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use cluster::documents::Replacing;
 use cluster_core::access::{Caller, Resource};
-use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
 
-use cluster_core::record::{Entity, EntityKind, RegistryDocument};
-use cluster_core::state;
+use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::{account, policy, user};
 use proto::admin::iam::{GrantInfo, GrantRequest, GrantTarget, Grants, IamEntityKind, IamEntityRef};
 use proto::arn::EntityName;
@@ -17,7 +18,8 @@ use proto::settings::DocumentId;
 
 use super::{Error, IamRequest, IamResponse, action_name, kind_of, named, respond, respond_done};
 use crate::Result;
-use crate::documents::if_unchanged;
+use crate::access::resource_policies::RegistryPolicy;
+use crate::documents::{failed, retry};
 use crate::error::UNEXPECTED_RESPONSE;
 
 /// Maximum number of grants in a list.
@@ -217,35 +219,25 @@ async fn change_registry_policy(
     let registry = RegistryId { account: iam.account.clone(), region };
     let action = if change == Change::Grant { "ecr:PutRegistryPolicy" } else { "ecr:DeleteRegistryPolicy" };
     iam.check_permission(action, Resource::Registry(registry.clone()))?;
-    let (kind, id) = (RegistryDocument::Policy, DocumentId::singleton());
-    for attempt in 0..MAX_ATTEMPTS {
-        let previous = {
-            let reader = iam.control.metadata.read().await?;
-            if account::account(&reader, account)?.is_none() {
-                return Err(Error::NotFound("there is no such account"));
-            }
-            state::document::document(&reader, &registry, kind, &id)?
-        };
-        let text = previous.as_ref().map(|record| record.text.clone());
-        let Some(text) = changed_policy(text.as_deref(), grant, Some(account), change)? else {
-            return unchanged(attempt, change, text.as_deref(), Some(account));
-        };
-        let (registry, id) = (registry.clone(), id.clone());
-        // Storing an empty text deletes the policy if it is unchanged.
-        let (condition, jobs) = (if_unchanged(previous.as_ref()), Vec::new());
-        let document = PutRegistryDocument { registry, kind, id, text, condition, jobs };
-        let command = RepositoryCommand::PutRegistryDocument(document);
-        match iam.control.propose(Command::Repository(Box::new(command))).await? {
-            Response::DocumentStored { .. } | Response::Deleted => return respond_done(),
-            Response::RepositoryRefused(RepositoryRefusal::DocumentTooLong) => {
-                return Err(Error::conflict("the registry's policy has reached its maximum size"));
-            }
-            // The policy was changed since it was read.
-            Response::RepositoryRefused(_) => {}
-            _ => return Err(UNEXPECTED_RESPONSE),
-        }
+    if account::account(&iam.control.metadata.read().await?, account)?.is_none() {
+        return Err(Error::NotFound("there is no such account"));
     }
-    Err(Error::conflict("other requests change the same permissions: try again"))
+    let (documents, id) = (iam.control.metadata.documents(&registry), DocumentId::singleton());
+    let attempts = AtomicUsize::new(0);
+    retry(|| async {
+        let previous = documents.record::<RegistryPolicy>(&id).await?;
+        let (before, attempt) =
+            (previous.as_ref().map(|record| &*record.text), attempts.fetch_add(1, Relaxed));
+        let Some(text) = changed_policy(before, grant, Some(account), change)? else {
+            return unchanged(attempt, change, before, Some(account));
+        };
+        iam.control.refuse_on_edge()?;
+        // Storing an empty text deletes the policy.
+        let stored = documents.store(&id, &RegistryPolicy(text), Replacing::AsRead(previous.as_ref())).await;
+        stored.map_err(|error| failed::<RegistryPolicy>(&id, error))?;
+        respond_done()
+    })
+    .await
 }
 
 #[cfg(test)]

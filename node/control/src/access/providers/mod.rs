@@ -15,7 +15,6 @@ use auth::provider_keys::{KeyReadError, ProviderKeys};
 use cluster::StateReader;
 use cluster_core::access::Resource;
 use cluster_core::majority_time::MAX_DIFFERENCE_MS;
-use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
 use outgoing::ServerError as _;
@@ -29,7 +28,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::account_query::AccountQuery;
-use crate::documents::{Document, Fields, Format, Stored, field, fingerprint, stored_as_json};
+use crate::documents::{Fields, Format, Setting, Stored, field, fingerprint};
 use crate::random::random;
 use crate::{Control, Error, Result};
 
@@ -39,8 +38,7 @@ pub(crate) const NOT_FOUND: Error = Error::NotFound(
 const CREATE_ACTION: &str = "iam:CreateOpenIDConnectProvider";
 const UPDATE_ACTION: &str = "iam:UpdateOpenIDConnectProvider";
 
-impl Document for StoredProvider {
-    const KIND: RegistryDocument = RegistryDocument::Provider;
+impl Setting for StoredProvider {
     const NOUN: &'static str = "provider";
     /// All providers of an account are read for each new token.
     const MAX_COUNT: usize = 1000;
@@ -50,15 +48,12 @@ impl Document for StoredProvider {
         field("keys", "/keys").shown_as(Format::With(|key| Some(fingerprint(&key.to_string())))),
         field("issuer-ca", "/ca_certificates").shown_as(Format::With(|pem| pem.as_str().map(fingerprint))),
     ]];
-
-    stored_as_json!();
 }
 
 impl From<KeyReadError> for Error {
     fn from(error: KeyReadError) -> Self {
         match error {
-            KeyReadError::Read(error) => error.into(),
-            KeyReadError::Propose(error) => error.into(),
+            KeyReadError::Store(error) => error.into(),
             KeyReadError::Issuer(error) if !error.fault().is_passing() => Self::invalid(error),
             error => Self::conflict(error),
         }
@@ -267,16 +262,6 @@ fn of_all_accounts(control: &Control, reader: &StateReader) -> Result<Vec<Arc<Pr
         }
     }
     Ok(providers)
-}
-
-/// Dates the logouts that lie in the future now. Otherwise they would end all tokens until then.
-pub(crate) async fn redate_logouts(control: &Control, actor: &Actor, now_s: u64) -> Result<()> {
-    let providers = of_all_accounts(control, &control.metadata.read().await?)?;
-    for provider in providers.iter().filter(|provider| provider.stored.logout_s > Some(now_s)) {
-        let redate = |current| Ok(StoredProvider { logout_s: Some(now_s), ..current });
-        change(control, actor, &provider.account, &provider.name, redate).await?;
-    }
-    Ok(())
 }
 
 /// Reads a provider's keys because an edge has met an unknown one. Returns whether the state has them now.

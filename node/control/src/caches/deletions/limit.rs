@@ -4,13 +4,12 @@ use cluster::StateReader;
 use cluster_core::plan::problems::StoppedCache;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use proto::cache_rule::CacheRule;
 use proto::cool_down::{DeletionCount, MAX_DAILY_DELETIONS};
 use store::{RegistryError, RegistryResult as Result, Store};
 
 use super::DAY_MS;
 use crate::caches::cached_images::{CacheId, caches};
-use crate::caches::rules::Following;
-use crate::records;
 
 const KIND: RegistryDocument = RegistryDocument::DeletionCount;
 
@@ -34,27 +33,23 @@ fn with_one_more(before: DeletionCount, now_ms: u64) -> DeletionCount {
 
 /// Counts a deletion before it is made. False: the cache has stopped.
 pub(super) async fn admit(store: &Store, cache: &CacheId) -> Result<bool> {
-    let before = read(&store.metadata().read().await?, cache)?;
-    let after = with_one_more(before, store.clock().now_ms());
-    if after != before {
-        let text = serde_json::to_string(&after).map_err(|_| RegistryError::Unexpected)?;
-        store.metadata().propose(records::put(&cache.registry, KIND, cache.prefix.clone(), text)).await?;
-    }
-    Ok(after.stopped_ms.is_none())
+    let count = |before: Option<_>| Some(with_one_more(before.unwrap_or_default(), store.clock().now_ms()));
+    let after = store.metadata().documents(&cache.registry).update(&cache.prefix, count).await?;
+    Ok(after.is_some_and(|after| after.stopped_ms.is_none()))
 }
 
 /// Lets a stopped cache delete again. Returns whether it had stopped.
 pub(in crate::caches) async fn resume(store: &Store, cache: &CacheId) -> Result<bool> {
     let has_stopped = read(&store.metadata().read_local()?, cache)?.stopped_ms.is_some();
     if has_stopped {
-        store.metadata().propose(records::deletion(&cache.registry, KIND, cache.prefix.clone())).await?;
+        store.metadata().documents(&cache.registry).delete::<DeletionCount>(&cache.prefix).await?;
     }
     Ok(has_stopped)
 }
 
 pub(crate) fn stopped_caches(reader: &StateReader) -> Result<Vec<StoppedCache>> {
     let mut stopped = Vec::new();
-    for (cache, _) in caches(reader, Following::deletes)? {
+    for (cache, _) in caches(reader, CacheRule::follows_deletions)? {
         let (prefix, registry) = (cache.prefix.to_string(), cache.registry.to_string());
         stopped.extend(read(reader, &cache)?.stopped_ms.map(|since_ms| StoppedCache {
             prefix,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, stream};
 use macros::boxed;
+use proto::cache_rule::CacheRule;
 use proto::cool_down::{TagWatch, WhenDeleted};
 use proto::digest::Digest;
 use proto::name::Reference;
@@ -26,7 +27,6 @@ use upstream::watch::update_watch;
 use upstream::{UpstreamError, Upstreams};
 
 use super::cached_images::{CacheId, CachedImage, caches};
-use super::rules::Following;
 use crate::documents::Mode;
 use crate::names::image_name;
 use check::{Answer, Answers, CONFIRMATION_MS, ask};
@@ -69,7 +69,7 @@ impl PeriodicTask for UpstreamDeletions {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        let caches = caches(&self.upstreams.store().metadata().read_local()?, Following::deletes)?;
+        let caches = caches(&self.upstreams.store().metadata().read_local()?, CacheRule::follows_deletions)?;
         self.progress.retain(|cache, _| caches.contains(cache));
         for cache in caches {
             run_pass(&self.upstreams, &cache.0, self.progress.entry(cache.clone()).or_default()).await?;

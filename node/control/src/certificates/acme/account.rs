@@ -1,7 +1,7 @@
 //! The cluster's account at an ACME server.
 
 use anyhow::{Context as _, Result, bail};
-use cluster_core::record::RegistryDocument;
+use cluster_core::json_document;
 use instant_acme::{Account, NewAccount};
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use super::http::AcmeHttp;
 use crate::Control;
 use crate::certificates::acme_settings::{AcmeSettings, ExternalAccount};
 use crate::certificates::stored::{AUTHOR, SealedKey};
-use crate::documents::{Document, stored_as_json};
+use crate::documents::Setting;
 
 #[derive(Serialize, Deserialize)]
 struct StoredAccount {
@@ -17,11 +17,10 @@ struct StoredAccount {
     credentials: SealedKey,
 }
 
-impl Document for StoredAccount {
-    const KIND: RegistryDocument = RegistryDocument::Certificate;
-    const NOUN: &'static str = "ACME account";
+json_document!(StoredAccount, Certificate);
 
-    stored_as_json!();
+impl Setting for StoredAccount {
+    const NOUN: &'static str = "ACME account";
 }
 
 /// Returns the stored account. `None`: there is none, or its key is lost.

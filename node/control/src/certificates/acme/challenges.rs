@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster::Metadata;
+use cluster_core::document::Document as _;
 use cluster_core::state;
 use instant_acme::ChallengeType;
 use proto::identity::RegistryId;
@@ -17,7 +18,6 @@ use crate::Control;
 use crate::certificates::acme_settings::{AcmeSettings, ORDER_PREFIX};
 use crate::certificates::node_certificate::NodeCertificate;
 use crate::certificates::x509;
-use crate::documents::Document;
 
 /// Time limit for the DNS command, which waits until all name servers have the record.
 const DNS_COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
@@ -53,7 +53,7 @@ fn pending(metadata: &Metadata, registry: &RegistryId) -> Vec<Challenge> {
         .flat_map(|page| page.items)
         .filter(|(id, _)| id.as_str().starts_with(ORDER_PREFIX));
     let mut attempts: Vec<_> =
-        orders.filter_map(|(_, record)| OrderState::read(&record.text)?.running).collect();
+        orders.filter_map(|(_, record)| OrderState::from_text(&record.text)?.running).collect();
     // An attempt whose node died stays in a document that no node uses any more.
     attempts.sort_by_key(|attempt| Reverse(attempt.started_ms));
     attempts.into_iter().flat_map(|attempt| attempt.challenges).collect()

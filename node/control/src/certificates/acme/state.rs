@@ -1,12 +1,12 @@
 //! The document about one certificate from an ACME server, and the rules for when to order. No clock and no IO.
 
-use cluster_core::record::RegistryDocument;
+use cluster_core::json_document;
 use proto::admin::certificate::CertificateInfo;
 use serde::{Deserialize, Serialize};
 
 use crate::certificates::stored::SealedKey;
 use crate::certificates::x509::DAY_MS;
-use crate::documents::{Document, stored_as_json};
+use crate::documents::Setting;
 
 const MINUTE_MS: u64 = 60 * 1000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -39,11 +39,10 @@ pub(super) struct OrderState {
     pub(super) failure: Option<String>,
 }
 
-impl Document for OrderState {
-    const KIND: RegistryDocument = RegistryDocument::Certificate;
-    const NOUN: &'static str = "certificate order";
+json_document!(OrderState, Certificate);
 
-    stored_as_json!();
+impl Setting for OrderState {
+    const NOUN: &'static str = "certificate order";
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,7 @@
 
 use cluster::Metadata;
 use cluster_core::command::Command;
+use cluster_core::document::{self, ExportRecord};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -13,8 +14,6 @@ use proto::name::Reference;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
 use store::{BATCH_SIZE, RegistryError, RegistryResult as Result, propose_all};
-
-use crate::records;
 
 const KIND: RegistryDocument = RegistryDocument::Exported;
 
@@ -57,12 +56,8 @@ impl<'a> ExportRecords<'a> {
     /// Records the names of a manifest. A failure is only logged, so that a cluster with full disks still exports.
     pub(super) async fn add(&self, repository: &RepositoryId, names: &[Reference], digest: &Digest) {
         let put = |name: &Reference| {
-            Ok(records::put(
-                &repository.registry,
-                KIND,
-                self.id(repository, name)?,
-                format!("{}{digest}", self.target),
-            ))
+            let record = ExportRecord(format!("{}{digest}", self.target));
+            Ok(document::put(&repository.registry, &self.id(repository, name)?, &record))
         };
         let store = async {
             for names in names.chunks(BATCH_SIZE) {
@@ -82,7 +77,7 @@ impl<'a> ExportRecords<'a> {
         let id = self.id(repository, name)?;
         if state::document::document(&self.metadata.read_local()?, &repository.registry, KIND, &id)?.is_some()
         {
-            self.metadata.propose(records::deletion(&repository.registry, KIND, id)).await?;
+            self.metadata.propose(document::deletion::<ExportRecord>(&repository.registry, &id)).await?;
             self.metadata.wait_until_current().await?;
         }
         Ok(())

@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 
 use cluster::Metadata;
 use cluster_core::command::Command;
+use cluster_core::document::{self, Document as _};
 use cluster_core::state;
 use parking_lot::Mutex;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
+use serde::{Deserialize, Serialize};
 use store::{RegistryError, RegistryResult};
 
-use crate::dead_letter::KIND;
 use crate::job_run::error::JobError;
 use crate::job_run::events::PendingEvents;
-use crate::records;
 
 pub(super) struct Position<'a> {
     metadata: &'a Metadata,
@@ -35,6 +35,12 @@ struct Batch {
     last: u64,
 }
 
+/// The numbers of the events that are done out of order.
+#[derive(Serialize, Deserialize)]
+struct DoneEvents(BTreeSet<u64>);
+
+cluster_core::json_document!(DoneEvents, DeadLetter);
+
 /// No dead letter has such an id.
 fn record_id(name: &DocumentId) -> RegistryResult<DocumentId> {
     format!("done/webhook/{name}").parse().map_err(|_| RegistryError::Unexpected)
@@ -42,7 +48,7 @@ fn record_id(name: &DocumentId) -> RegistryResult<DocumentId> {
 
 /// Returns the command that deletes the record of a removed webhook.
 pub(crate) fn deletion(registry: &RegistryId, name: &DocumentId) -> RegistryResult<Command> {
-    Ok(records::deletion(registry, KIND, record_id(name)?))
+    Ok(document::deletion::<DoneEvents>(registry, &record_id(name)?))
 }
 
 impl<'a> Position<'a> {
@@ -52,9 +58,11 @@ impl<'a> Position<'a> {
         name: &DocumentId,
     ) -> Result<Self, JobError> {
         let id = record_id(name)?;
-        let record = state::document::document(&metadata.read_local()?, registry, KIND, &id)?;
-        let done: BTreeSet<u64> =
-            record.and_then(|record| serde_json::from_str(&record.text).ok()).unwrap_or_default();
+        let record = state::document::document(&metadata.read_local()?, registry, DoneEvents::KIND, &id)?;
+        let done = record
+            .and_then(|record| DoneEvents::from_text(&record.text))
+            .map(|done| done.0)
+            .unwrap_or_default();
         let saved = done.clone().into();
         Ok(Self { metadata, registry, id, batch: Mutex::new(Batch { done, ..Batch::default() }), saved })
     }
@@ -85,8 +93,7 @@ impl<'a> Position<'a> {
         // The position comes first, because the new record leaves out what it covers.
         events.mark_processed(through).await?;
         if !later.is_subset(&saved) {
-            let text = serde_json::to_string(&later).map_err(|_| RegistryError::Unexpected)?;
-            self.metadata.propose(records::put(self.registry, KIND, self.id.clone(), text)).await?;
+            self.metadata.propose(document::put(self.registry, &self.id, &DoneEvents(later.clone()))).await?;
             *saved = later;
         }
         Ok(())

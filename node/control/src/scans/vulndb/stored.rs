@@ -3,28 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{StateReader, StorageError};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
-use cluster_core::command::{Command, JobChange, JobCommand, Response};
+use cluster_core::command::{JobChange, JobCommand};
+use cluster_core::document::Document as _;
+use cluster_core::json_document;
 use cluster_core::plan::problems::FailedSource;
-use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
+use cluster_core::record::{DocumentRecord, Job};
 use cluster_core::state::{self, StateError};
 use proto::admin::vulndb::{SourceCheck, UpdateRequest, UpdateSettings};
 use proto::advisory_source::Feed;
 use proto::digest::Digest;
-use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use store::{RegistryError, Store};
 
-use crate::documents::{Document, Fields, Format, field, stored_as_json};
+use crate::documents::{Fields, Format, Setting, field};
 use crate::job_run::clock::due_ms;
 
 /// Name under which the server of OSV is checked as long as no ecosystem is needed.
 pub(super) const OSV: &str = "OSV";
 /// Time after the first failure of a source until the next attempt, in milliseconds. It doubles with each further one.
 const RETRY_DELAY_MS: u64 = 60 * 1000;
-/// Maximum attempts to change the document while others change it too.
-const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredUpdates {
@@ -109,38 +107,22 @@ impl StoredUpdates {
         let Some(cluster) = state::cluster::cluster(reader)? else { return Ok(None) };
         let document =
             state::document::document(reader, &cluster.registry, Self::KIND, &DocumentId::singleton())?;
-        Ok(document.and_then(|document| Some((<Self as Document>::read(&document.text)?, document))))
+        Ok(document.and_then(|document| Some((Self::from_text(&document.text)?, document))))
     }
 
     /// Changes the document, if there is one. Calls `change` again if another request has changed it meanwhile.
     pub(super) async fn change(store: &Store, change: impl Fn(&mut Self)) -> Result<(), RegistryError> {
-        for _ in 0..MAX_ATTEMPTS {
-            let reader = store.metadata().read().await?;
-            let Some(((before, document), cluster)) =
-                Self::read(&reader)?.zip(state::cluster::cluster(&reader)?)
-            else {
-                return Ok(());
-            };
-            drop(reader);
-            let mut stored = before.clone();
+        let change = |stored: Option<Self>| {
+            let mut stored = stored?;
             change(&mut stored);
-            if stored == before {
-                return Ok(());
-            }
-            let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
-                registry: cluster.registry,
-                kind: Self::KIND,
-                id: DocumentId::singleton(),
-                text: stored.to_text().map_err(|_| RegistryError::Unexpected)?,
-                condition: DocumentCondition::Replace(document.changed_index),
-                jobs: vec![Job::Vulndb],
-            });
-            let response = store.metadata().propose(Command::Repository(Box::new(put))).await?;
-            if matches!(response, Response::DocumentStored { .. }) {
-                return Ok(());
-            }
-        }
-        Err(RegistryError::Unexpected)
+            Some(stored)
+        };
+        store
+            .metadata()
+            .documents(&store.default_registry()?)
+            .update(&DocumentId::singleton(), change)
+            .await?;
+        Ok(())
     }
 
     /// Begins anew with these settings: forgets failures, and the ecosystems that images needed.
@@ -250,9 +232,10 @@ pub(crate) fn due_request(
     Ok(is_due.then_some(JobCommand { job: Job::Vulndb, change: JobChange::Wake }))
 }
 
+json_document!(StoredUpdates, Vulndb, jobs: |_, _, _| vec![Job::Vulndb]);
+
 /// No updates are made by settings that cannot be read.
-impl Document for StoredUpdates {
-    const KIND: RegistryDocument = RegistryDocument::Vulndb;
+impl Setting for StoredUpdates {
     const NOUN: &'static str = "update schedule";
     const FIELDS: Fields = &[&[
         field("every", "/interval_seconds").shown_as(Format::Seconds),
@@ -261,12 +244,6 @@ impl Document for StoredUpdates {
 
     fn compared(&self, _: &DocumentId) -> serde_json::Value {
         serde_json::json!(self.settings)
-    }
-
-    stored_as_json!();
-
-    fn jobs(&self, _: &RegistryId, _: &DocumentId) -> Vec<Job> {
-        vec![Job::Vulndb]
     }
 }
 

@@ -175,6 +175,10 @@ impl From<RegistryError> for OciError {
                 Self::unavailable("the gate of this repository cannot be used: set it again")
             }
             RegistryError::Outbox(error) => error.into(),
+            RegistryError::Document(refusal) => {
+                tracing::warn!(reason = %refusal, "cannot store a document");
+                Self::unavailable("a record could not be stored: try again")
+            }
             RegistryError::Unexpected => {
                 tracing::error!("the state machine returned the response of another command");
                 Self::unavailable("internal error: see the log of this node")
