@@ -94,7 +94,7 @@ fn the_log_is_bounded_and_a_place_in_it_stays_good() {
     assert_eq!(place.entries.len(), 1000, "a page");
     for number in 2000..12_000 {
         audit.record(&entry(number));
-        wait_until_written(&audit, number + 1);
+        audit.flush();
     }
     let names = file_times(directory.path()).expect("files");
     assert_eq!(names.len() as u64, MAX_FILES);
