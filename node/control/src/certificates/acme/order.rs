@@ -155,7 +155,7 @@ impl OrderRun<'_> {
     }
 
     /// Asks the server to check the responses, and waits for the result.
-    async fn validate(&self, order: &mut Order) -> Result<()> {
+    async fn submit(&self, order: &mut Order) -> Result<OrderStatus> {
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
             let mut authorization = authorization?;
@@ -164,10 +164,15 @@ impl OrderRun<'_> {
                 authorization.challenge(kind).context("the challenge is gone")?.set_ready().await?;
             }
         }
-        let error = match order.poll_ready(&POLLING).await {
+        Ok(order.poll_ready(&POLLING).await?)
+    }
+
+    /// Has the names validated. A fast server reports a failure in its response to the request, others only later.
+    async fn validate(&self, order: &mut Order) -> Result<()> {
+        let error = match self.submit(order).await {
             Ok(OrderStatus::Ready) => return Ok(()),
             Ok(_) => anyhow!("the order is invalid"),
-            Err(error) => error.into(),
+            Err(error) => error,
         };
         // Only the challenge tells what went wrong.
         let mut authorizations = order.authorizations();
