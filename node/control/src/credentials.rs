@@ -94,6 +94,7 @@ pub(crate) async fn seal_login(
     (name, server): (&str, &str),
     login: &Login,
 ) -> Result<(DocumentId, StoredCredential)> {
+    control.refuse_on_edge()?;
     let id: DocumentId = name.parse().map_err(Error::invalid)?;
     let is_too_long = [server, &login.user, &login.password]
         .into_iter()

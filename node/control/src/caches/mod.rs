@@ -74,31 +74,18 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     let NewCache { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted, .. } = request;
     let options = CacheOptions { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted };
     let plain = CacheRule { upstream_registry_url: request.upstream.clone(), ..CacheRule::default() };
-    let mut rule = options.applied_to(plain, control.now_ms())?;
-    let mut new_credential = None;
-    match (request.user, request.password) {
+    let rule = options.applied_to(plain, control.now_ms())?;
+    let login = match (request.user, request.password) {
         (Some(user), Some(password)) => {
-            let id = cache_credential_id(&prefix)?;
-            let previous = documents.find::<StoredCredential>(&id).await?;
-            let login = Login { user, password, realm: None };
-            documents.put(&id, seal_login(control, &registry, &id, request.upstream, login).await?).await?;
-            rule.credential_arn = Some(credential::arn(&registry, &id));
-            new_credential = Some((id, previous));
+            let (id, login) = (cache_credential_id(&prefix)?, Login { user, password, realm: None });
+            let sealed = seal_login(control, &registry, &id, request.upstream, login).await?;
+            Some((id, sealed))
         }
-        (None, None) => {}
+        (None, None) => None,
         _ => return Err(Error::invalid("a login needs both a user and a password")),
-    }
-    let cache = match rules::store_new(control, actor, &registry, &prefix, rule).await? {
-        Ok(stored) => cache_info(&stored),
-        Err(refusal) => {
-            match new_credential {
-                Some((id, Some(previous))) => drop(documents.put(&id, previous.value).await?),
-                Some((id, None)) => delete_unused_credential(&documents, &id).await?,
-                None => {}
-            }
-            return Err(rule_error(&prefix, refusal));
-        }
     };
+    let stored = rules::store_new(control, actor, &registry, &prefix, rule, login).await?;
+    let cache = cache_info(&stored.map_err(|refusal| rule_error(&prefix, refusal))?);
     let count =
         upstream::assignment::tags_of_other_caches(&control.store, &registry, &prefix, request.adopt).await?;
     if count > 0 {

@@ -23,6 +23,10 @@ use crate::documents::{
 };
 use crate::{Control, DocumentRefusal, Error, Result};
 
+const LOGIN_NOT_STORED: Error = Error::Unavailable(
+    "the cache was added, but perhaps not its login: give that again with `shoal cache update`",
+);
+
 /// Pulls below the prefix fail while its rule cannot be read.
 impl Setting for CacheRule {
     const NOUN: &'static str = "cache";
@@ -124,20 +128,26 @@ pub(super) fn credential_id(rule: &CacheRule) -> Option<DocumentId> {
     rule.credential().and_then(credential::id_from_arn)
 }
 
-/// Checks and stores a new rule. The outer error leaves it open whether the rule was stored.
+/// Checks and stores a new rule, and the credential that comes with it. That is stored second, so that a request which is
+/// refused cannot replace the login of the one that was faster.
 pub(super) async fn store_new(
     control: &Control,
     actor: &Actor,
     registry: &RegistryId,
     id: &DocumentId,
     mut rule: CacheRule,
+    login: Option<(DocumentId, StoredCredential)>,
 ) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
     control.refuse_on_edge()?;
     if let Err(refusal) = check_new_rule(&control.store, registry, &mut rule).await {
         return Ok(Err(refusal));
     }
     settle_cached_content(&control.store, registry, id).await?;
-    let stored = match control.documents(actor, registry).create(id, rule).await {
+    if let Some((name, _)) = &login {
+        rule.credential_arn = Some(credential::arn(registry, name));
+    }
+    let documents = control.documents(actor, registry);
+    let stored = match documents.create(id, rule).await {
         Err(Error::Document { refusal: DocumentRefusal::Exists, .. }) => {
             return Ok(Err(CacheRuleError::Exists));
         }
@@ -146,6 +156,9 @@ pub(super) async fn store_new(
         }
         stored => stored?,
     };
+    if let Some((name, sealed)) = login {
+        documents.put(&name, sealed).await.map_err(|_| LOGIN_NOT_STORED)?;
+    }
     drop_outdated_pending_tags(&control.store).await?;
     Ok(Ok(stored))
 }
@@ -170,7 +183,8 @@ pub async fn create(
 ) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
     authorize_change(actor, Ecr::CreatePullThroughCacheRule, registry, &members)?;
     let id = control.documents(actor, registry).stored_prefix::<CacheRule>(prefix).await?;
-    store_new(control, actor, registry, &id, CacheRule::deserialize(members).map_err(Error::invalid)?).await
+    store_new(control, actor, registry, &id, CacheRule::deserialize(members).map_err(Error::invalid)?, None)
+        .await
 }
 
 /// Changes the credential and the role, if `changes` has them.
