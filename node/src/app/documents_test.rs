@@ -7,7 +7,8 @@ use cluster_core::document::times::{Time, times};
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use control::documents::Mode;
-use control::{caches, nodes};
+use control::{caches, credentials, nodes};
+use futures::future::join_all;
 use proto::identity::RegistryId;
 use serde_json::{Value, json};
 
@@ -43,7 +44,9 @@ async fn after_a_time_repair_no_document_is_dated_in_the_future() {
             }
             store(metadata, &registry, kind, document.to_string()).await;
         }
-        nodes::time::repair(control, root, monitors).await.expect("repaired");
+        let repair = async || nodes::time::repair(control, root, monitors.clone()).await.expect("repaired");
+        // The rules of caches and of prefetching keep their dates.
+        assert_eq!([repair().await, repair().await].map(|time| time.documents_set_back), [Some(10), Some(0)]);
         for kind in RegistryDocument::ALL.into_iter().filter(|kind| !times(*kind).is_empty()) {
             let document: Value = stored(metadata, &registry, kind).await.parse().expect("JSON");
             assert_eq!(document["later"], late_ms, "{kind:?}");
@@ -81,6 +84,21 @@ async fn an_update_of_a_cache_keeps_all_other_bytes_of_its_rule() {
         let changed = caches::changes::update(control, root, Mode::Store, update).await.expect("changed");
         assert_eq!(changed.difference.changes.len(), 1, "{:?}", changed.difference);
         assert_eq!(stored(metadata, registry, kind).await, rule(2));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cache_that_is_refused_leaves_the_login_of_the_one_that_was_faster() {
+    with_monitored_node(async |control, root, _, _| {
+        let add = async |user: usize| {
+            let cache =
+                json!({"upstream": "127.0.0.1:1", "prefix": NAME, "user": user.to_string(), "password": "p"});
+            caches::create(control, root, input(cache)).await.ok().map(|_| user.to_string())
+        };
+        let added: Vec<String> = join_all((0..8).map(add)).await.into_iter().flatten().collect();
+        let stored = credentials::list(control, root, input(json!({}))).await.expect("a list").credentials;
+        assert_eq!(Vec::from_iter(stored.into_iter().map(|credential| credential.user)), added);
     })
     .await;
 }

@@ -15,6 +15,9 @@ pub struct ClusterTime {
     /// Present: this request has set the cluster's time back by this much.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_back_ms: Option<u64>,
+    /// Number of settings and records of jobs in which this repair has set a date back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub documents_set_back: Option<u64>,
 }
 
 /// Returns a duration of some minutes or more in one unit, such as `365 days`.

@@ -38,16 +38,20 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 }
 
 fn show_repair(time: &ClusterTime) -> String {
-    match time.set_back_ms {
+    let mut text = match time.set_back_ms {
         Some(ms) => format!(
-            "the cluster's time was set back by {}, to {}\n",
+            "the cluster's time was set back by {}, to {}",
             rounded_duration(ms),
             format_time(time.cluster_ms)
         ),
-        None => {
-            "the cluster's time is at most 5 minutes ahead of its clocks: nothing was changed\n".to_owned()
-        }
+        None => "the cluster's time is at most 5 minutes ahead of its clocks".to_owned(),
+    };
+    match time.documents_set_back.unwrap_or(0) {
+        0 if time.set_back_ms.is_none() => text += ": nothing was changed",
+        0 => {}
+        count => text += &format!("\nsettings and records of jobs whose dates were set back: {count}"),
     }
+    text + "\n"
 }
 
 fn show(time: &ClusterTime) -> String {

@@ -129,7 +129,7 @@ pub trait IntegrationSettings:
         stored: Self::Stored,
     ) -> impl Future<Output = Self> + Send;
 
-    /// Returns [`Document::compared`] with the plain text of encrypted fields.
+    /// Returns [`Setting::compared`] with the plain text of encrypted fields.
     fn decrypted(
         _: &Control,
         (_, name): IntegrationId<'_>,

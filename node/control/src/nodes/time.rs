@@ -36,11 +36,12 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         node_ms: now_ms(),
         ahead_ms,
         set_back_ms: None,
+        documents_set_back: None,
     })
 }
 
-/// Sets the cluster's time to that of this node's clock, if most voters agree with that. Does nothing unless the time is
-/// ahead.
+/// Sets the cluster's time to that of this node's clock, if most voters agree with that. Unless the time is ahead, it
+/// only sets back the dates that documents have in the future.
 #[boxed]
 pub async fn repair(control: &Control, actor: &Actor, monitors: Monitors) -> Result<ClusterTime> {
     actor.require_on_cluster(Action::ManageCluster)?;
@@ -70,8 +71,14 @@ pub async fn repair(control: &Control, actor: &Actor, monitors: Monitors) -> Res
     }
     // Also without a rewind, so that a repetition completes a repair that was interrupted.
     start_overdue_jobs(control).await?;
-    set_documents_back(control).await?;
-    Ok(ClusterTime { cluster_ms: clock.now_ms(), node_ms: now_ms(), ahead_ms: None, set_back_ms })
+    let documents_set_back = Some(set_documents_back(control).await?);
+    Ok(ClusterTime {
+        cluster_ms: clock.now_ms(),
+        node_ms: now_ms(),
+        ahead_ms: None,
+        set_back_ms,
+        documents_set_back,
+    })
 }
 
 /// Tries several times, because a leader that has not seen the corrected clocks yet brings the wrong time back.
@@ -106,9 +113,9 @@ async fn start_overdue_jobs(control: &Control) -> Result<()> {
     Ok(())
 }
 
-/// Sets the times inside documents back, by ordinary updates.
-async fn set_documents_back(control: &Control) -> Result<()> {
-    let metadata = &control.metadata;
+/// Sets the times inside documents back, by ordinary updates. Returns the number of these documents.
+async fn set_documents_back(control: &Control) -> Result<u64> {
+    let (metadata, mut count) = (&control.metadata, 0);
     let all = registries(&metadata.read().await?)?;
     for registry in all {
         let documents = &metadata.documents(&registry);
@@ -128,6 +135,7 @@ async fn set_documents_back(control: &Control) -> Result<()> {
         if !late.is_empty() {
             tracing::info!(%registry, documents = late.len(), "set the times in settings and records of jobs back");
         }
+        count += late.len() as u64;
     }
-    Ok(())
+    Ok(count)
 }
