@@ -1,6 +1,7 @@
 //! Shared steps of the backup and the sweep: both write only while the cluster owns the bucket, and store their results.
 
-use cluster_core::state;
+use cluster::ReadError;
+use cluster::documents::{Replacing, retry};
 use copies::bucket::{Connection, CurrentBucket, ObjectError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::admin::bucket::{BucketMode, StoredBucket};
@@ -49,15 +50,17 @@ impl<'a> BucketJob<'a> {
     /// Changes the document, unless the bucket was set anew since the start.
     pub(super) async fn store(&self, change: impl Fn(&mut StoredBucket)) -> Result<(), JobError> {
         let (metadata, began) = (self.store.metadata(), &self.bucket.current);
-        let change = |stored: Option<StoredBucket>| {
-            // This state is at least as new as the document.
-            let record = state::bucket::bucket(&metadata.read_local().ok()?).ok()??;
-            let mut stored = stored.filter(|_| record == began.record)?;
-            change(&mut stored);
-            Some(stored)
+        let (documents, id) = (metadata.documents(&began.registry), DocumentId::singleton());
+        let attempt = || async {
+            let previous = documents.record::<StoredBucket>(&id).await?;
+            // This state is at least as new as `previous`, which is replaced only if it is still current.
+            let current = CurrentBucket::read(&metadata.read_local()?).map_err(ReadError::from)?;
+            let Some(mut current) = current.filter(|current| current.record == began.record) else {
+                return Ok(());
+            };
+            change(&mut current.stored);
+            documents.store(&id, &current.stored, Replacing::AsRead(previous.as_ref())).await.map(drop)
         };
-        let documents = metadata.documents(&began.registry);
-        documents.update(&DocumentId::singleton(), change).await.map_err(RegistryError::from)?;
-        Ok(())
+        Ok(retry(attempt).await.map_err(RegistryError::from)?)
     }
 }
