@@ -74,7 +74,7 @@ pub async fn retry<R, E: Conflict, F: Future<Output = Result<R, E>>>(
     attempt().await
 }
 
-/// What a new value may take the place of.
+/// Condition on the document that a new value replaces.
 #[derive(Clone, Copy, Debug)]
 pub enum Replacing<'a> {
     Nothing,
@@ -116,8 +116,8 @@ impl Documents<'_> {
     }
 
     /// Stores what `change` makes of the present document, and calls it again if another request was faster. Members that
-    /// only a newer release knows stay. Nothing is stored if `change` returns `None`, or an equal document. Returns the
-    /// last result of `change`.
+    /// only a newer release knows stay. Nothing is stored if `change` returns `None`, or if [`document::replacement`]
+    /// finds that it would have no effect. Returns the last result of `change`.
     pub async fn update<T: Document>(
         &self,
         id: &DocumentId,

@@ -10,16 +10,16 @@ use crate::record::RegistryDocument;
 const HOUR_MS: u64 = 60 * 60 * 1000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// What a number in a document means. It counts milliseconds since 1970, unless the variant says otherwise.
+/// Meaning of a time in a document. The unit is milliseconds since 1970, unless the variant names another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Time {
-    /// Something has happened then.
+    /// Date of an event that has happened.
     Past,
     /// Like `Past`, in seconds.
     PastSeconds,
-    /// Something is due then, and need not wait longer than this many milliseconds.
+    /// Due time, which a repair limits to this many milliseconds from now.
     DueWithin(u64),
-    /// It was computed from the time at this path, and keeps its distance to that.
+    /// Time that keeps its distance to the time at this path.
     After(&'static str),
     /// A length of time, a date from outside, or an end whose start is not stored.
     Kept,
