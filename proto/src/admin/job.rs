@@ -59,6 +59,9 @@ pub struct JobRunInfo {
     /// Disk space freed by `collection`, counting one copy of each blob.
     #[serde(default)]
     pub freed_bytes: u64,
+    /// Whether the cluster started the run without a request.
+    #[serde(default)]
+    pub automatic: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

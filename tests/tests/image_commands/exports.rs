@@ -259,6 +259,7 @@ fn two_clusters_that_export_to_each_other_send_nothing_back() {
     wait_until("the export to stop", CLUSTER_TIMEOUT, || {
         json(&first, &["job", "show", JOB])["run"].is_null()
     });
+    assert_eq!(json(&first, &["job", "logs", JOB])[0]["automatic"], true);
     let later = first.root().push_image("app", "latest");
     run(&first, &["image", "delete", "app:mistake", "--permanent", "--yes"]);
     run(&second, &["image", "copy", &format!("app@{}", earlier.digest), "app:stable"]);
@@ -266,6 +267,8 @@ fn two_clusters_that_export_to_each_other_send_nothing_back() {
     run(&second, &["job", "resume", JOB]);
     let said = run(&second, &["job", "run", JOB, "--wait", "--fail"]);
     assert!(said.contains("1 left out, because they have come from the target"), "{said}");
+    let runs = json(&second, &["job", "logs", JOB]);
+    assert!(runs.as_array().is_some_and(|runs| runs.iter().any(|run| run["automatic"] == false)), "{runs}");
     wait_for_export(&second);
     let named = |node: &Server, tag| sha256(&node.root().get(format!("/v2/app/manifests/{tag}")).send().body);
     assert_eq!([named(&first, "latest"), named(&first, "stable")], [later.digest, earlier.digest]);

@@ -52,25 +52,18 @@ fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
     let last = before.ended.last().map_or(0, |ended| ended.run.number);
     let action = if now { JobAction::RunNow } else { JobAction::Run };
     let (mut status, countdown) = (StatusLine::new(), Countdown::default());
-    let job = run_to_end(&client, JOB, action, |job| {
+    let (job, ended) = run_to_end(&client, JOB, action, |job| {
         // `total` is known only in the last step of a run, which deletes blobs.
         if let Some(run) = job.run.as_ref().filter(|run| run.done < run.total) {
             status.show(&progress(run, freed_since(job, last), &countdown, Instant::now()));
         }
     })?;
     drop(status);
-    let ended = job.ended.last().filter(|ended| ended.run.number > last);
-    let ended = ended.ok_or_else(|| {
-        ClientError::refused("garbage collection is paused: `shoal job resume collection` resumes it")
-    })?;
     if ended.outcome != "done" {
         return Err(ClientError::refused(format!("garbage collection {}: {}", ended.outcome, ended.summary)));
     }
-    let collected = Collected {
-        freed_bytes: freed_since(&job, last),
-        outcome: ended.outcome.clone(),
-        summary: ended.summary.clone(),
-    };
+    let collected =
+        Collected { freed_bytes: freed_since(&job, last), outcome: ended.outcome, summary: ended.summary };
     Ok(render(options.output, &collected, |collected| {
         let hint = match (now, collected.freed_bytes) {
             (false, 0) => "\nTo free data that was pushed 1 to 24 hours ago, use --now.",
@@ -124,8 +117,16 @@ mod tests {
         let (countdown, start) = (Countdown::default(), Instant::now());
         let at = |done, seconds| {
             let (node, elapsed_ms) = (String::new(), 3_600_000);
-            let run =
-                JobRunInfo { number: 1, node, started_ms: 0, done, total: 400, elapsed_ms, freed_bytes: 0 };
+            let run = JobRunInfo {
+                number: 1,
+                node,
+                started_ms: 0,
+                done,
+                total: 400,
+                elapsed_ms,
+                freed_bytes: 0,
+                automatic: false,
+            };
             progress(&run, 0, &countdown, start + Duration::from_secs(seconds))
         };
         assert_eq!(at(100, 0), "freed so far: 0 B, 100 of 400 blobs");

@@ -71,9 +71,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Run { wait: false, args, .. } => args.request(JobAction::Run),
         Command::Run { wait: true, fail, args: JobArgs { job, options } } => {
-            let job = run_to_end(&options.client()?, &job, JobAction::Run, |_| ())?;
+            let (job, ended) = run_to_end(&options.client()?, &job, JobAction::Run, |_| ())?;
             let text = render(options.output, &job, show);
-            if fail && job.ended.last().is_none_or(|last| last.outcome != "done") {
+            if fail && ended.outcome != "done" {
                 print(&text);
                 return Err(ClientError::refused(format!(
                     "the run did not succeed: see `shoal job logs {}`",
@@ -93,30 +93,50 @@ fn job_path(name: &str) -> String {
     format!("jobs/{}", percent_encoded(name))
 }
 
-/// Starts a job and waits for its end. Calls `observe` with the state of the job at each poll.
+/// Requests a run and waits for its end. Calls `observe` with the state of the job at each poll. Returns the job
+/// without the runs that ended later, and that run.
 pub(super) fn run_to_end(
     client: &Client,
     name: &str,
     action: JobAction,
     mut observe: impl FnMut(&JobInfo),
-) -> Result<JobInfo, ClientError> {
+) -> Result<(JobInfo, EndedJobRun), ClientError> {
     let path = job_path(name);
     let before: JobInfo = client.get(&path)?;
-    let requested: JobInfo = client.post(&path, &JobRequest { action })?;
-    let start_ms = requested_start(&before, &requested);
-    // An unfinished run continues immediately. A paused job does not start.
-    let continues = |job: &JobInfo| job.ended.last().is_some_and(|last| last.outcome == "unfinished");
-    let is_due =
-        |job: &JobInfo| job.due_ms.zip(start_ms).is_some_and(|(due_ms, start_ms)| due_ms <= start_ms);
+    let first = first_requested_number(&before, &client.post(&path, &JobRequest { action })?);
     let mut waiting = Waiting::new();
     loop {
-        let job: JobInfo = client.get(&path)?;
+        let mut job: JobInfo = client.get(&path)?;
         observe(&job);
-        if job.run.is_none() && (job.paused || !is_due(&job) && !continues(&job)) {
-            return Ok(job);
+        if let Some(position) = requested_end(&job, first) {
+            job.ended.truncate(position + 1);
+            let ended = job.ended[position].clone();
+            return Ok((job, ended));
+        }
+        if job.paused && job.run.is_none() {
+            return Err(ClientError::refused(format!(
+                "the job was paused before its run was done: `shoal job resume {}` resumes it",
+                job.job
+            )));
         }
         waiting.sleep(client, &awaited(&job), POLL_INTERVAL);
     }
+}
+
+/// Returns the lowest number that a requested run can have, from the job before and after the request. The run may have
+/// ended by then, and automatic ones may have started before and after it.
+fn first_requested_number(before: &JobInfo, after: &JobInfo) -> u64 {
+    fn runs(job: &JobInfo) -> impl Iterator<Item = &JobRunInfo> {
+        job.ended.iter().map(|ended| &ended.run).chain(&job.run)
+    }
+    let next = |job| runs(job).last().map_or(0, |run| run.number + 1);
+    let requested = runs(after).find(|run| run.number >= next(before) && !run.automatic);
+    requested.map_or_else(|| next(after), |run| run.number)
+}
+
+/// Returns the position in `job.ended` of the run that completes a request. An unfinished run is continued by the next.
+fn requested_end(job: &JobInfo, first_number: u64) -> Option<usize> {
+    job.ended.iter().position(|ended| ended.run.number >= first_number && ended.outcome != "unfinished")
 }
 
 /// Describes a job for [`Waiting::sleep`].
@@ -128,15 +148,6 @@ pub(super) fn awaited(job: &JobInfo) -> String {
     let failed = job.ended.last().filter(|last| last.outcome == "failed");
     let failure = failed.map(|last| format!("; its last run failed: {}", last.summary));
     format!("the job {}{state}{}", job.job, failure.unwrap_or_default())
-}
-
-/// Returns when the requested run is due, from the job before and after the request. `None`: it has already started.
-/// A short run may even have ended, and then `after` shows the start of the next regular run.
-fn requested_start(before: &JobInfo, after: &JobInfo) -> Option<u64> {
-    let last_ended = after.ended.last().map(|ended| ended.run.number);
-    let newest_before = before.run.as_ref().or(before.ended.last().map(|ended| &ended.run));
-    let has_new_run_ended = last_ended > newest_before.map(|run| run.number);
-    if has_new_run_ended { None } else { after.due_ms }
 }
 
 /// Reads all pages of the list of jobs.
@@ -219,7 +230,8 @@ fn logs(ended: &[EndedJobRun]) -> String {
 mod tests {
     use super::*;
 
-    fn job(ended: &[u64], running: Option<u64>, due_ms: u64) -> JobInfo {
+    /// Runs with even numbers are automatic.
+    fn job(ended: &[u64], running: Option<u64>) -> JobInfo {
         let run = |number| JobRunInfo {
             number,
             node: String::new(),
@@ -228,6 +240,7 @@ mod tests {
             total: 0,
             elapsed_ms: 0,
             freed_bytes: 0,
+            automatic: number % 2 == 0,
         };
         let end = |number: &u64| EndedJobRun {
             run: run(*number),
@@ -236,25 +249,51 @@ mod tests {
             summary: String::new(),
         };
         let (run, ended) = (running.map(run), ended.iter().map(end).collect());
-        JobInfo { job: "collection".into(), paused: false, due_ms: Some(due_ms), failures: 0, run, ended }
+        JobInfo { job: "collection".into(), paused: false, due_ms: None, failures: 0, run, ended }
     }
 
     #[test]
     fn a_wait_names_the_job_and_its_last_failure() {
-        let mut job = job(&[5], None, 0);
+        let mut job = job(&[5], None);
         assert_eq!(awaited(&job), "the job collection to start");
         (job.ended[0].outcome, job.ended[0].summary) = ("failed".into(), "no space".into());
         assert_eq!(awaited(&job), "the job collection to start; its last run failed: no space");
     }
 
     #[test]
-    fn a_run_that_ends_before_the_response_is_not_waited_for() {
-        let (now, next_hour) = (1000, 3_601_000);
-        for before in [job(&[], None, next_hour), job(&[5], None, next_hour), job(&[], Some(5), next_hour)] {
-            assert_eq!(requested_start(&before, &JobInfo { due_ms: Some(now), ..before.clone() }), Some(now));
-            assert_eq!(requested_start(&before, &job(&[5, 9], None, next_hour)), None);
+    fn a_wait_ends_with_the_requested_run_whatever_runs_around_it() {
+        // An earlier request made run 5, and this one makes run 9.
+        let moments = [
+            job(&[], Some(5)),
+            job(&[5], None),
+            job(&[5], Some(6)),
+            job(&[5, 6], None),
+            job(&[5, 6], Some(9)),
+            job(&[5, 6, 9], None),
+            job(&[5, 6, 9], Some(12)),
+            job(&[5, 6, 9, 12], None),
+        ];
+        for before in 0..4 {
+            for response in before..moments.len() {
+                let first = first_requested_number(&moments[before], &moments[response]);
+                // A run that starts after the response is the requested one.
+                if response < 2 {
+                    assert_eq!(requested_end(&job(&[5], Some(9)), first), None);
+                    assert_eq!(requested_end(&job(&[5, 9, 12], None), first), Some(1));
+                    continue;
+                }
+                for (poll, job) in moments.iter().enumerate().skip(response) {
+                    let wanted = (poll >= 5).then_some(2);
+                    assert_eq!(requested_end(job, first), wanted, "{before} {response} {poll}");
+                }
+            }
         }
-        let earlier_run_ended = job(&[5], None, now);
-        assert_eq!(requested_start(&job(&[], Some(5), next_hour), &earlier_run_ended), Some(now));
+    }
+
+    #[test]
+    fn a_wait_goes_on_after_an_unfinished_run_but_not_after_a_failed_one() {
+        let mut job = job(&[5, 7, 9], None);
+        (job.ended[0].outcome, job.ended[1].outcome) = ("unfinished".into(), "failed".into());
+        assert_eq!(requested_end(&job, 5), Some(1));
     }
 }

@@ -6,7 +6,16 @@ use super::*;
 use crate::pages::JobPage;
 
 fn run(done: u64, total: u64) -> JobRunInfo {
-    JobRunInfo { number: 1, node: "a1".to_owned(), started_ms: 0, done, total, elapsed_ms: 0, freed_bytes: 0 }
+    JobRunInfo {
+        number: 1,
+        node: "a1".to_owned(),
+        started_ms: 0,
+        done,
+        total,
+        elapsed_ms: 0,
+        freed_bytes: 0,
+        automatic: false,
+    }
 }
 
 fn job(name: &str, current: Option<JobRunInfo>, summary: &str) -> JobInfo {

@@ -25,5 +25,6 @@ fn run_document(run: &JobRun) -> JobRunInfo {
     let JobRun { number, node, started_ms, lease_until_ms, done, total, freed_bytes, .. } = *run;
     // Each progress report renews the lease, so the lease's end shows the time of the last report.
     let elapsed_ms = lease_until_ms.saturating_sub(state::job::LEASE_MS).saturating_sub(started_ms);
-    JobRunInfo { number, node: node.to_string(), started_ms, done, total, elapsed_ms, freed_bytes }
+    let automatic = !run.is_requested;
+    JobRunInfo { number, node: node.to_string(), started_ms, done, total, elapsed_ms, freed_bytes, automatic }
 }
