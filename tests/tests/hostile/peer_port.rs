@@ -95,7 +95,10 @@ fn noise_is_dropped_counted_and_told_once() {
     };
     // Two of the noises end only with the time limit of a handshake.
     thread::scope(|scope| (11..16).for_each(|host| _ = scope.spawn(move || send_all(host))));
-    assert!(node.metric("shoal_peer_handshakes_failed_total") >= count as u64);
+    // The node counts a handshake after it has closed the connection.
+    wait_until("all handshakes to be counted", CLOSE_TIMEOUT, || {
+        node.metric("shoal_peer_handshakes_failed_total") >= count as u64
+    });
     assert!(node.log().contains("handshakes of peers failed"));
     assert_unharmed(&node, memory);
     let lines = node.log().lines().filter(|line| line.contains("handshakes of peers failed")).count();
