@@ -334,7 +334,7 @@ impl Jobs {
                 if record.is_some_and(|record| record.generation == generation) {
                     continue;
                 }
-                let first = unnamed.get(&(digest, generation)).copied().unwrap_or(now);
+                let first = unnamed.get(&(digest, generation)).map_or(now, |seen| now.min(*seen));
                 let receipt = self.world.deadlines.lock().get(&(self.id, self.life, generation)).copied();
                 if now <= first.saturating_add(STAGING_MS).max(receipt.unwrap_or(0)) {
                     seen.insert((digest, generation), first);

@@ -405,6 +405,11 @@ impl Driver {
     /// Waits until staging times and leases have ended. Then no unused blob or file may be left.
     async fn reclaimed(&mut self) {
         let world = Arc::clone(&self.world);
+        // The deadline of a receipt stays as it is when the log time is set back.
+        let last_deadline_ms = world.deadlines.lock().values().copied().max().unwrap_or(0);
+        for id in world.all() {
+            world.advance_clock(id, last_deadline_ms);
+        }
         for _ in 0..2 {
             self.advance_clocks(30);
             tokio::time::sleep(Duration::from_millis(300)).await;
