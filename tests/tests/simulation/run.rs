@@ -373,10 +373,10 @@ impl Driver {
             liveness::CONVERGENCE_TIMEOUT,
             async || {
                 let Some(leader) = liveness::leader(&world) else { return false };
-                last = leader
-                    .read_local()
-                    .ok()
-                    .and_then(|reader| copies_are_there::too_few_copies(&world, &reader));
+                last = leader.read_local().ok().and_then(|reader| {
+                    copies_are_there::too_few_copies(&world, &reader)
+                        .or_else(|| copies_are_there::unreported_loss(&world, &reader))
+                });
                 last.is_none()
             },
         );

@@ -39,6 +39,22 @@ pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
     }
 }
 
+/// Returns a copy that a record still names on a lost disk. With a bucket, its blob may have enough copies without it.
+pub(crate) fn unreported_loss(world: &SimulatedCluster, reader: &StateReader) -> Option<String> {
+    let (page, lost) = (state::blob::blobs(reader, None, usize::MAX).ok()?, world.lost_disks.lock().clone());
+    page.items.iter().find_map(|(digest, record)| {
+        let key = (*digest, record.generation);
+        let mut named = record.copies.nodes().map(|node| node.get());
+        let node = named.find(|node| {
+            lost.contains(node)
+                && world.all().contains(node)
+                && !world.has(*node, key)
+                && !world.bucket.lock().evicted.contains(&(*node, key))
+        })?;
+        Some(format!("node {node} has not reported the loss of {digest}"))
+    })
+}
+
 fn active_bucket(reader: &StateReader) -> Option<BucketRecord> {
     state::bucket::bucket(reader).ok()?.filter(BucketRecord::is_active)
 }
