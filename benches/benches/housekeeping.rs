@@ -129,6 +129,7 @@ fn filled(count: u64) -> MemoryView {
                 generation: UploadId::new(node, u128::from(number)),
                 pieces_root: [0; 32],
                 staging_deadline_ms: 1,
+                known_rewind: 0,
                 copies: vec![Receipt { node, incarnation: 1 }],
                 required_copies: 1,
                 required_zones: 1,

@@ -1,7 +1,8 @@
 //! Remembers until when the receipts of this node can be committed, so that its janitor keeps their files.
 //!
-//! The janitor's own count is too short if the log time was set back during an upload. Memory is enough, since a restart
-//! makes all receipts invalid.
+//! The janitor's own count is too short if the log time was set back during an upload, which a cluster below
+//! [`cluster_core::format_level::KNOWN_REWINDS`] may still commit. Memory is enough, since a restart makes all receipts
+//! invalid.
 
 use std::collections::HashMap;
 

@@ -9,6 +9,7 @@ use cluster_core::command::{Author, Command, CommitBlob, Response};
 use cluster_core::durability::COPIES_AT_PUSH;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use cluster_core::state::blob::{Staging, new_staging};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use macros::boxed;
@@ -130,23 +131,22 @@ async fn finish_closed(
     rules: PushRules,
     propose: &ProposeCommit<'_>,
 ) -> Result<()> {
-    let deadline_ms = store.metadata.applied_log_time()?.saturating_add(STAGING_MS);
-    let staging_deadline_ms = store.staging.begin(id, deadline_ms);
+    let staging = store.staging.begin(id, new_staging(&store.metadata.read_local()?)?);
     let mut copy = upload.finish(digest).await.inspect_err(|_| store.staging.end(id))?;
     let mut committed = retry(
         MAX_COMMIT_RETRIES,
-        || commit(store, repository, &copy, staging_deadline_ms, propose),
+        || commit(store, repository, &copy, staging, propose),
         commit_delays(rules),
     )
     .await;
     // The log time jumps when the leader's clock is set, or its machine wakes up.
     if matches!(committed, Err(RegistryError::StagingExpired)) {
         // The old generation keeps its deadline, so that no parallel request can commit it any more.
-        let deadline_ms;
-        (copy, deadline_ms) = stage_again(store, &copy).await?;
+        let staging;
+        (copy, staging) = stage_again(store, &copy).await?;
         committed = retry(
             MAX_COMMIT_RETRIES,
-            || commit(store, repository, &copy, deadline_ms, propose),
+            || commit(store, repository, &copy, staging, propose),
             commit_delays(rules),
         )
         .await;
@@ -180,18 +180,18 @@ async fn finish_closed(
 
 /// Renames a copy whose deadline has passed to a new generation, for which the janitor counts the time anew.
 /// Returns the copy and its new deadline.
-async fn stage_again(store: &Store, copy: &BlobCopy) -> Result<(BlobCopy, u64)> {
+async fn stage_again(store: &Store, copy: &BlobCopy) -> Result<(BlobCopy, Staging)> {
     // A parallel request may have committed the upload in time. Then the file must keep its name.
     let record = state::blob::blob(&store.metadata.read().await?, &copy.digest)?;
     if record.is_some_and(|record| record.generation == copy.generation) {
         return Err(RegistryError::StagingExpired);
     }
-    let deadline_ms = store.metadata.applied_log_time()?.saturating_add(STAGING_MS);
+    let staging = new_staging(&store.metadata.read_local()?)?;
     let random = getrandom::u64().map_err(|_| RegistryError::StagingExpired)?;
     match store.blobs.adopt(copy, UploadId::short(copy.generation.node(), random)).await {
         // The janitor was first.
         Err(BlobError::Missing) => Err(RegistryError::StagingExpired),
-        renamed => Ok((renamed?, deadline_ms)),
+        renamed => Ok((renamed?, staging)),
     }
 }
 
@@ -201,7 +201,7 @@ async fn commit(
     store: &Store,
     repository: &RepositoryId,
     copy: &BlobCopy,
-    staging_deadline_ms: u64,
+    staging: Staging,
     propose: &ProposeCommit<'_>,
 ) -> Result<UploadId> {
     let digest = copy.digest;
@@ -210,7 +210,7 @@ async fn commit(
         // The blob exists already and keeps the copies in its record, so this upload is not copied to other nodes.
         Some(record) if record.generation != copy.generation => vec![store.copies.own_receipt()],
         // `Some`: this upload was committed, but the response was lost. The state checks the receipts again.
-        _ => store.copies.collect_receipts(copy, staging_deadline_ms).await,
+        _ => store.copies.collect_receipts(copy, staging.deadline_ms).await,
     };
     let commit = CommitBlob {
         repository: repository.clone(),
@@ -218,7 +218,8 @@ async fn commit(
         size: copy.size,
         generation: copy.generation,
         pieces_root: copy.pieces_root,
-        staging_deadline_ms,
+        staging_deadline_ms: staging.deadline_ms,
+        known_rewind: staging.known_rewind,
         copies,
         required_copies: COPIES_AT_PUSH,
         required_zones: COPIES_AT_PUSH,
@@ -268,10 +269,10 @@ pub async fn repeat_finish_upload(
 ) -> Result<bool> {
     let mut found = find_blob(store, repository, &staged.digest).await?;
     if found.is_none()
-        && let Some(staging_deadline_ms) = store.staging.get(staged.generation)
+        && let Some(staging) = store.staging.get(staged.generation)
     {
         let propose = |commit| propose_commit(store, commit, rules, by).boxed();
-        commit(store, repository, staged, staging_deadline_ms, &propose).await?;
+        commit(store, repository, staged, staging, &propose).await?;
         store.staging.end(staged.generation);
         found = find_blob(store, repository, &staged.digest).await?;
     }

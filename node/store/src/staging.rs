@@ -4,6 +4,7 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use cluster_core::state::blob::Staging;
 use lru::LruCache;
 use parking_lot::Mutex;
 use proto::upload::UploadId;
@@ -13,7 +14,7 @@ const CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 
 /// Deadlines in log time for the commits of uploads. Clones share them.
 #[derive(Clone)]
-pub struct StagingDeadlines(Arc<Mutex<LruCache<UploadId, u64>>>);
+pub struct StagingDeadlines(Arc<Mutex<LruCache<UploadId, Staging>>>);
 
 impl Default for StagingDeadlines {
     fn default() -> Self {
@@ -23,13 +24,13 @@ impl Default for StagingDeadlines {
 
 impl StagingDeadlines {
     /// Returns the deadline of `upload`: that of the first request, which may have staged the file already, or else
-    /// `deadline_ms`.
-    pub(super) fn begin(&self, upload: UploadId, deadline_ms: u64) -> u64 {
-        *self.0.lock().get_or_insert(upload, || deadline_ms)
+    /// `new`.
+    pub(super) fn begin(&self, upload: UploadId, new: Staging) -> Staging {
+        *self.0.lock().get_or_insert(upload, || new)
     }
 
     /// Returns the deadline of an upload whose commit has begun and is not known to have ended.
-    pub(super) fn get(&self, upload: UploadId) -> Option<u64> {
+    pub(super) fn get(&self, upload: UploadId) -> Option<Staging> {
         self.0.lock().peek(&upload).copied()
     }
 
@@ -48,8 +49,9 @@ mod tests {
     fn the_first_deadline_counts_until_the_commit_ends() {
         let deadlines = StagingDeadlines::default();
         let upload = UploadId::new(NodeId::new(1).expect("a valid id"), 1);
-        assert_eq!((deadlines.begin(upload, 5), deadlines.begin(upload, 9)), (5, 5));
-        assert_eq!(deadlines.get(upload), Some(5));
+        let [first, second] = [5, 9].map(|deadline_ms| Staging { deadline_ms, known_rewind: 0 });
+        assert_eq!((deadlines.begin(upload, first), deadlines.begin(upload, second)), (first, first));
+        assert_eq!(deadlines.get(upload), Some(first));
         deadlines.end(upload);
         assert_eq!(deadlines.get(upload), None);
     }

@@ -22,7 +22,6 @@ use proto::name::Tag;
 use proto::upload::UploadId;
 
 use super::Mutant;
-use super::homes::STAGING_MS;
 use super::invariants::registers::Register;
 use super::world::{SimulatedCluster, node_id};
 
@@ -190,10 +189,14 @@ impl Client {
         let world = &self.world;
         let Some(metadata) = world.metadata(on.0) else { return false };
         let first_index = metadata.applied_index();
-        let Ok(begun) = metadata.applied_log_time() else { return false };
+        let Ok(Ok(staging)) =
+            metadata.read_local().map(|reader| cluster_core::state::blob::new_staging(&reader))
+        else {
+            return false;
+        };
         let random = u128::from(world.random.next());
         let copy = (digest, UploadId::new(node_id(on.0), random));
-        let staging_deadline_ms = begun.saturating_add(STAGING_MS);
+        let staging_deadline_ms = staging.deadline_ms;
         if !world.store(on, copy).await {
             return false;
         }
@@ -223,6 +226,7 @@ impl Client {
             generation: copy.1,
             pieces_root: [3; 32],
             staging_deadline_ms,
+            known_rewind: staging.known_rewind,
             copies,
             required_copies: 2,
             required_zones: 2,

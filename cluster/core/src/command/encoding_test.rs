@@ -209,6 +209,7 @@ fn any_plain_command() -> impl Strategy<Value = Command> {
                     generation,
                     pieces_root,
                     staging_deadline_ms,
+                    known_rewind: size,
                     copies: vec![Receipt { node: generation.node(), incarnation: size }],
                     required_copies: 2,
                     required_zones: 1,

@@ -84,7 +84,7 @@ fn delete_from_wire(delete: wire::DeleteImage) -> Result<ImageCommand, WireError
 message! {
     CommitBlob = CommitBlob {
         repository, digest, size, generation, pieces_root, staging_deadline_ms, copies, required_copies,
-        required_zones
+        required_zones, known_rewind
     }
 }
 message!(MountBlob = MountBlob { repository, digest, from });

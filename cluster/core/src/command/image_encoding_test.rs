@@ -186,6 +186,7 @@ fn commands_of_every_kind() -> Vec<ImageCommand> {
         generation,
         pieces_root: [3; 32],
         staging_deadline_ms: 9,
+        known_rewind: 0,
         copies: vec![Receipt { node: NodeId::new(1).unwrap(), incarnation: 1 }],
         required_copies: 2,
         required_zones: 1,

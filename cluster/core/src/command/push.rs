@@ -23,6 +23,8 @@ pub struct CommitBlob {
     pub pieces_root: [u8; 32],
     /// The command is refused after this log time, because nodes may then delete the uploaded, uncommitted copies.
     pub staging_deadline_ms: u64,
+    /// [`crate::state::blob::Staging::known_rewind`]. Ignored before [`crate::format_level::KNOWN_REWINDS`].
+    pub known_rewind: u64,
     /// Receipts of the nodes that have the blob on disk, the uploading node first.
     pub copies: Vec<Receipt>,
     /// Minimum number of nodes with a valid receipt. If fewer nodes can be homes, that number is enough.

@@ -7,7 +7,7 @@ use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 
 use super::page::{Page, filtered_page, first_keys, first_page, page};
-use super::records::{StateResult, inconsistent, read};
+use super::records::{StateResult, inconsistent, last_rewind, log_time, read};
 use crate::key::{self, RepositoryId};
 use crate::record::{BlobRecord, LinkRecord};
 use crate::view::View;
@@ -16,6 +16,22 @@ use crate::view::View;
 pub const LEASE_MS: u64 = 24 * 60 * 60 * 1000;
 /// Time from the end of an upload to the deadline of its commit, in log time.
 pub const STAGING_MS: u64 = 60 * 60 * 1000;
+
+/// Time in which the copies of an upload can be committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Staging {
+    /// Log time in milliseconds.
+    pub deadline_ms: u64,
+    /// Log index of the last repair of the time, or 0. A later repair ends the staging, because the log time may have
+    /// been past the deadline before it.
+    pub known_rewind: u64,
+}
+
+/// Returns the staging of an upload that ends now.
+pub fn new_staging<V: View>(view: &V) -> StateResult<Staging, V> {
+    let known_rewind = last_rewind(view)?.map_or(0, |rewind| rewind.index);
+    Ok(Staging { deadline_ms: log_time(view)?.saturating_add(STAGING_MS), known_rewind })
+}
 
 /// Returns the record of a blob, whichever repositories link it.
 pub fn blob<V: View>(view: &V, digest: &Digest) -> StateResult<Option<BlobRecord>, V> {

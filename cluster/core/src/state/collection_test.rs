@@ -29,6 +29,7 @@ fn upload(view: &mut MemoryView, name: &str, content: &str) -> Digest {
         generation: generation(),
         pieces_root: [0; 32],
         staging_deadline_ms: 0,
+        known_rewind: 0,
         copies: vec![receipt()],
         required_copies: 0,
         required_zones: 0,

@@ -97,6 +97,7 @@ fn commit(content: &str, number: u128, nodes: &[u64]) -> CommitBlob {
         generation: generation(number),
         pieces_root: [0; 32],
         staging_deadline_ms: u64::MAX,
+        known_rewind: 0,
         copies: nodes.iter().map(|node| receipt(*node)).collect(),
         required_copies: 2,
         required_zones: 2,

@@ -41,6 +41,7 @@ fn command((what, name, blob): (u8, &str, u8)) -> Command {
             generation: generation(),
             pieces_root: [0; 32],
             staging_deadline_ms: u64::MAX,
+            known_rewind: 0,
             copies: vec![receipt()],
             required_copies: 0,
             required_zones: 0,

@@ -11,6 +11,7 @@ use super::blob::{LEASE_MS, STAGING_MS, blob, link, linked_blob};
 use super::records::{ApplyContext, StateResult, inconsistent, last_rewind, write};
 use super::{cluster, copies, repository, usage};
 use crate::command::{CommitBlob, MountBlob, RepositoryRefusal, Response};
+use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{BlobRecord, Copies, LinkRecord, RewindRecord};
 use crate::view::{View, ViewMut};
@@ -20,7 +21,7 @@ pub(super) fn commit<V: ViewMut>(
     context: ApplyContext,
     commit: &CommitBlob,
 ) -> StateResult<Response, V> {
-    if is_staging_over(view, context.now_ms, commit.staging_deadline_ms)? {
+    if is_staging_over(view, context, commit)? {
         return Ok(Response::StagingExpired);
     }
     let stored = blob(view, &commit.digest)?;
@@ -57,9 +58,14 @@ pub(super) fn commit<V: ViewMut>(
     Ok(Response::BlobLinked { generation })
 }
 
-/// Whether the log time has ever been past the deadline of this commit.
-fn is_staging_over<V: View>(view: &V, now_ms: u64, deadline_ms: u64) -> StateResult<bool, V> {
+/// Whether the log time may ever have been past the deadline of this commit.
+fn is_staging_over<V: View>(view: &V, context: ApplyContext, commit: &CommitBlob) -> StateResult<bool, V> {
+    let (now_ms, deadline_ms) = (context.now_ms, commit.staging_deadline_ms);
     let is_over_before = |rewind: RewindRecord| {
+        if context.entry_level >= format_level::KNOWN_REWINDS {
+            return rewind.index != commit.known_rewind;
+        }
+        // Earlier entries have only the deadline to tell whether the upload began after the repair.
         let of_later_uploads = rewind.to_ms.saturating_add(STAGING_MS)..=now_ms.saturating_add(STAGING_MS);
         deadline_ms < rewind.from_ms && !of_later_uploads.contains(&deadline_ms)
     };

@@ -69,6 +69,7 @@ fn commit_of(repository: RepositoryId, content: &str) -> CommitBlob {
         generation: UploadId::new(node(), 1),
         pieces_root: [0; 32],
         staging_deadline_ms: 1_000_000,
+        known_rewind: 0,
         copies: vec![Receipt { node: node(), incarnation: 1 }],
         required_copies: 1,
         required_zones: 1,

@@ -2,9 +2,9 @@ use proto::upload::UploadId;
 
 use super::*;
 use crate::command::principal::CreateRobotToken;
-use crate::command::{Command, CommitBlob, ImageCommand, InitCluster, PrincipalCommand, Receipt};
+use crate::command::{Batch, Command, CommitBlob, ImageCommand, InitCluster, PrincipalCommand, Receipt};
 use crate::record::{Owner, Redacted};
-use crate::state::blob::STAGING_MS;
+use crate::state::blob::{STAGING_MS, Staging, new_staging};
 use crate::state::image::newest_cursors;
 use crate::state::image::tests::{at, digest, id, manifest, push, restart};
 use crate::state::log_time;
@@ -80,24 +80,48 @@ fn a_time_that_is_hardly_ahead_stays() {
     assert_eq!(log_time(&view).unwrap(), NOW + MIN_REWIND_MS - 1);
 }
 
+fn is_committed(view: &mut MemoryView, time_ms: u64, staging: Staging) -> bool {
+    let node = proto::identity::NodeId::new(1).unwrap();
+    let commit = CommitBlob {
+        repository: id("a"),
+        digest: digest(&staging.deadline_ms.to_string()),
+        size: 1,
+        generation: UploadId::new(node, 1),
+        pieces_root: [0; 32],
+        staging_deadline_ms: staging.deadline_ms,
+        known_rewind: staging.known_rewind,
+        copies: vec![Receipt { node, incarnation: 1 }],
+        required_copies: 1,
+        required_zones: 1,
+    };
+    at(view, time_ms, Command::from(ImageCommand::CommitBlob(commit))) != Response::StagingExpired
+}
+
 #[test]
-fn an_upload_whose_copies_may_be_gone_is_not_committed_afterwards() {
+fn entries_of_earlier_levels_judge_an_upload_by_its_deadline() {
     let mut view = view();
     rewind(&mut view);
-    let node = proto::identity::NodeId::new(1).unwrap();
-    let mut is_committed = |staged_ms: u64| {
-        let commit = CommitBlob {
-            repository: id("a"),
-            digest: digest(&staged_ms.to_string()),
-            size: 1,
-            generation: UploadId::new(node, 1),
-            pieces_root: [0; 32],
-            staging_deadline_ms: staged_ms + STAGING_MS,
-            copies: vec![Receipt { node, incarnation: 1 }],
-            required_copies: 1,
-            required_zones: 1,
-        };
-        at(&mut view, NOW + 10, Command::from(ImageCommand::CommitBlob(commit))) != Response::StagingExpired
-    };
-    assert_eq!([NOW - 10, AHEAD, NOW + 5].map(&mut is_committed), [false, false, true]);
+    let staged =
+        [NOW - 10, AHEAD, NOW + 5].map(|ms| Staging { deadline_ms: ms + STAGING_MS, known_rewind: 0 });
+    assert_eq!(staged.map(|staging| is_committed(&mut view, NOW + 10, staging)), [false, false, true]);
+}
+
+#[test]
+fn an_upload_whose_copies_may_be_gone_is_not_committed_afterwards() {
+    // Each repair is from a log time to an earlier one. Then the log time is that of the commit.
+    let second_repair = ([(AHEAD + DAY, NOW), (NOW + DAY, NOW)].as_slice(), NOW + 10);
+    let second_jump = ([(AHEAD + DAY, NOW)].as_slice(), AHEAD + 10);
+    for (repairs, commit_ms) in [second_repair, second_jump] {
+        let mut view = view();
+        restart(&mut view, crate::format_level::KNOWN_REWINDS, 3);
+        crate::state::apply(&mut view, 8, Batch { time_ms: AHEAD, commands: Vec::new() }).unwrap();
+        let before = new_staging(&view).unwrap();
+        for (index, &(time_ms, to_ms)) in (9..).zip(repairs) {
+            let commands = vec![Command::RewindTime { to_ms }];
+            crate::state::apply(&mut view, index, Batch { time_ms, commands }).unwrap();
+        }
+        assert!(!is_committed(&mut view, commit_ms, before), "{repairs:?}");
+        let after = new_staging(&view).unwrap();
+        assert!(is_committed(&mut view, commit_ms, after), "{repairs:?}");
+    }
 }

@@ -82,6 +82,7 @@ fn commit(name: &str, content: &str, number: u128) -> Command {
         generation: generation(number),
         pieces_root: [0; 32],
         staging_deadline_ms: 1_000_000,
+        known_rewind: 0,
         copies: vec![receipt()],
         required_copies: 1,
         required_zones: 1,

@@ -258,6 +258,7 @@ impl Model {
                     generation: generation(client),
                     pieces_root: [0; 32],
                     staging_deadline_ms: if is_mutant { u64::MAX } else { deadline },
+                    known_rewind: 0,
                     copies: vec![Receipt { node: node(), incarnation: 1 }],
                     required_copies: 1,
                     required_zones: 1,

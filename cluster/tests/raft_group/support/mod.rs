@@ -90,6 +90,7 @@ pub(crate) fn blob(name: &str, content: &[u8]) -> (Command, Digest) {
         generation: UploadId::new(node(1), 7),
         pieces_root: [3; 32],
         staging_deadline_ms: u64::MAX,
+        known_rewind: 0,
         copies: vec![Receipt { node: node(1), incarnation: 1 }],
         required_copies: 1,
         required_zones: 1,

@@ -123,6 +123,7 @@ impl TestState {
             generation: UploadId::new(node(), 1),
             pieces_root: [0; 32],
             staging_deadline_ms: u64::MAX,
+            known_rewind: 0,
             copies: vec![Receipt { node: node(), incarnation: 1 }],
             required_copies: 1,
             required_zones: 1,

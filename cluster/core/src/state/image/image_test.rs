@@ -116,6 +116,7 @@ pub(in crate::state) fn commit(view: &mut MemoryView, content: &str) {
         generation: UploadId::new(node(), 1),
         pieces_root: [0; 32],
         staging_deadline_ms: 9,
+        known_rewind: 0,
         copies: vec![Receipt { node: node(), incarnation: 1 }],
         required_copies: 1,
         required_zones: 1,
