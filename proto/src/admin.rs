@@ -39,6 +39,7 @@ pub mod quota;
 pub mod recall;
 pub mod repositories;
 pub mod rollout;
+pub mod rules;
 pub mod scan;
 pub mod setting;
 pub mod support;

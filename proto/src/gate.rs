@@ -17,7 +17,6 @@ use crate::day::Day;
 use crate::digest::Digest;
 use crate::finding::Severity;
 use crate::json_object::refuse_arrays;
-use crate::name::RepositoryName;
 use crate::settings::matches_wildcards;
 use crate::text::{consists_of, text_type};
 
@@ -82,18 +81,6 @@ fn is_pattern(text: &str) -> bool {
     consists_of(text, MAX_PATTERN, is_allowed)
 }
 
-impl GatePattern {
-    pub fn matches(&self, name: &RepositoryName) -> bool {
-        matches_wildcards(&self.0, name.as_str())
-    }
-
-    /// Returns the rank of the pattern. Of several patterns that match a repository, the one with the highest rank
-    /// applies: the one with the most characters besides `*`.
-    pub fn specificity(&self) -> impl Ord + use<> {
-        (self.0.bytes().filter(|byte| *byte != b'*').count(), self.0.clone())
-    }
-}
-
 /// Effect of a gate on images that do not meet its conditions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -134,6 +121,9 @@ pub struct Gate {
     /// Findings and images that the gate ignores.
     #[serde(default)]
     pub exceptions: Vec<Exception>,
+    /// Whether the gate applies in all regions of the account. Such a gate is stored in the default region.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_regions: bool,
     /// Whether images that contain only JSON need signatures, too. The cluster sets this when it stores a gate; those from
     /// before format level 15 lack it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

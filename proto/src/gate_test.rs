@@ -3,10 +3,8 @@ use super::*;
 #[test]
 fn the_pattern_that_says_most_of_a_name_counts() {
     let closest = |patterns: &[&str], name: &str| {
-        let name = name.parse().unwrap();
-        let parsed = patterns.iter().map(|text| text.parse::<GatePattern>().unwrap());
-        let found = parsed.filter(|pattern| pattern.matches(&name)).max_by_key(GatePattern::specificity);
-        found.map(|pattern| pattern.to_string())
+        let found = patterns.iter().filter(|pattern| matches_wildcards(pattern, name));
+        found.max_by_key(|pattern| crate::settings::specificity(pattern)).map(ToString::to_string)
     };
     let patterns = ["*", "prod/*", "prod/app", "*/test"];
     for (name, pattern) in

@@ -3,6 +3,7 @@
 //! People may also edit these policies by hand, so only statements of exactly the form that [`Grant::add_to`] writes
 //! are changed.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use derive_more::Display;
@@ -141,6 +142,71 @@ impl GrantPattern {
     }
 }
 
+/// Receiver of a grant in the policy of a registry.
+#[derive(Clone, Debug, PartialEq, Eq, Display)]
+pub enum Grantee {
+    /// Another account. Its root decides which of its principals may use the right.
+    Account(AccountId),
+    /// All users and roles of this account.
+    #[display("all:users")]
+    UsersOf(AccountId),
+    /// Everybody, also without a login.
+    #[display("all:anonymous")]
+    Anonymous,
+}
+
+impl Grantee {
+    /// Returns the receivers whose grants apply in all regions of `owner`.
+    pub fn groups(owner: &AccountId) -> [Self; 2] {
+        [Self::UsersOf(owner.clone()), Self::Anonymous]
+    }
+
+    /// Returns the receivers that a registry's policy may have grants for.
+    pub fn all_in(policy: &str, owner: &AccountId) -> Vec<Self> {
+        let statements = Document::read(Some(policy)).map(|document| document.statements).unwrap_or_default();
+        let account = |statement: &Value| {
+            let arn = statement["Principal"]["AWS"].as_str()?;
+            arn.strip_prefix("arn:aws:iam::")?.strip_suffix(":root")?.parse().ok()
+        };
+        let accounts: BTreeSet<AccountId> = statements.iter().filter_map(account).collect();
+        Self::groups(owner).into_iter().chain(accounts.into_iter().map(Self::Account)).collect()
+    }
+
+    /// Returns the end of a statement's id.
+    fn id_suffix(&self) -> &str {
+        match self {
+            Self::Account(account) => account.as_str(),
+            Self::UsersOf(_) => "AllUsers",
+            Self::Anonymous => "AllAnonymous",
+        }
+    }
+}
+
+/// Whether the policy of a registry has no statements but grants.
+pub fn has_only_grants(policy: &str, owner: &AccountId) -> bool {
+    let Ok(mut document) = Document::read(Some(policy)) else { return false };
+    let grantees = Grantee::all_in(policy, owner);
+    let of_grantee = |to| Right::ALL.map(|right| statement_template(right, Some(to)));
+    let templates: Vec<_> = grantees.iter().flat_map(of_grantee).collect();
+    document
+        .statements
+        .iter_mut()
+        .all(|statement| templates.iter().any(|one| resources(statement, one).is_some()))
+}
+
+/// Returns a policy with those grants of a registry's policy that apply in all regions. `None`: it has none.
+pub fn policy_for_all_regions(policy: &str, owner: &AccountId) -> Option<String> {
+    let (mut document, groups) = (Document::read(Some(policy)).ok()?, Grantee::groups(owner));
+    let templates = groups.map(|to| statement_template(Right::Pull, Some(&to)));
+    document
+        .statements
+        .retain_mut(|statement| templates.iter().any(|one| resources(statement, one).is_some()));
+    // Without spaces, so that it is no longer than its original.
+    let is_any = !document.statements.is_empty();
+    document.members.insert("Statement".to_owned(), document.statements.into());
+    is_any.then(|| Value::Object(document.members).to_string())
+}
+
 /// Name of the policy of a user, group or role that holds its grants.
 pub const GRANTS_POLICY: &str = "grants";
 
@@ -175,9 +241,9 @@ impl Grant {
         Some(Self { right, repositories: name.parse().ok()?, owner: owner.parse().ok()? })
     }
 
-    /// Adds this right to a policy. `to` is the account that receives it, in the policy of a registry. Policies of
-    /// users and groups have no principals, so `to` is `None` there.
-    pub fn add_to(&self, policy: Option<&str>, to: Option<&AccountId>) -> Result<String, UnreadablePolicy> {
+    /// Adds this right to a policy. `to` is its receiver in the policy of a registry. Policies of users and
+    /// groups have no principals, so `to` is `None` there.
+    pub fn add_to(&self, policy: Option<&str>, to: Option<&Grantee>) -> Result<String, UnreadablePolicy> {
         let mut document = Document::read(policy)?;
         let resource = Value::from(self.resource());
         let template = statement_template(self.right, to);
@@ -203,7 +269,7 @@ impl Grant {
     pub fn remove_from(
         &self,
         policy: &str,
-        to: Option<&AccountId>,
+        to: Option<&Grantee>,
     ) -> Result<Option<String>, UnreadablePolicy> {
         let mut document = Document::read(Some(policy))?;
         let (resource, template) = (Value::from(self.resource()), statement_template(self.right, to));
@@ -231,7 +297,7 @@ impl Grant {
     }
 
     /// Returns the grants in a policy. Other statements of the policy may allow or deny more.
-    pub fn all_in(policy: &str, to: Option<&AccountId>) -> Vec<Self> {
+    pub fn all_in(policy: &str, to: Option<&Grantee>) -> Vec<Self> {
         let Ok(mut document) = Document::read(Some(policy)) else { return Vec::new() };
         let mut grants = Vec::new();
         for right in Right::ALL {
@@ -247,22 +313,40 @@ impl Grant {
 }
 
 /// Returns the fields that all statements for a right have in common.
-fn statement_template(right: Right, to: Option<&AccountId>) -> Map<String, Value> {
+fn statement_template(right: Right, to: Option<&Grantee>) -> Map<String, Value> {
     let mut template = Map::new();
     template.insert("Effect".to_owned(), "Allow".into());
     template.insert("Action".to_owned(), right.actions().into());
-    if let Some(account) = to {
-        template.insert("Principal".to_owned(), json!({ "AWS": format!("arn:aws:iam::{account}:root") }));
+    match to {
+        None => {}
+        Some(Grantee::Account(account)) => {
+            template.insert("Principal".to_owned(), json!({ "AWS": format!("arn:aws:iam::{account}:root") }));
+        }
+        Some(group) => {
+            template.insert("Principal".to_owned(), "*".into());
+            // A statement that somebody has written by hand must not begin to apply in other regions.
+            template
+                .insert("Sid".to_owned(), format!("{}{}", right.statement_id(), group.id_suffix()).into());
+        }
+    }
+    if let Some(Grantee::UsersOf(account)) = to {
+        template
+            .insert("Condition".to_owned(), json!({ "StringEquals": { "aws:PrincipalAccount": account } }));
     }
     template
 }
 
-/// Returns the resources of a statement if its other fields, except the id, equal `template`.
+/// Returns the resources of a statement if its other fields equal `template`. Its id need only begin with that of the
+/// template, if there is one.
 fn resources<'a>(statement: &'a mut Value, template: &Map<String, Value>) -> Option<&'a mut Vec<Value>> {
+    fn id(members: &Map<String, Value>) -> &str {
+        members.get("Sid").and_then(Value::as_str).unwrap_or_default()
+    }
     let members = statement.as_object_mut()?;
-    let others = members.iter().filter(|(name, _)| !matches!(name.as_str(), "Sid" | "Resource"));
-    let is_equal = others.clone().count() == template.len()
-        && others.clone().all(|(name, value)| template.get(name) == Some(value));
+    let mut names =
+        members.keys().chain(template.keys()).filter(|name| !matches!(name.as_str(), "Sid" | "Resource"));
+    let is_equal =
+        names.all(|name| members.get(name) == template.get(name)) && id(members).starts_with(id(template));
     if is_equal { members.get_mut("Resource")?.as_array_mut() } else { None }
 }
 
@@ -293,8 +377,8 @@ impl Document {
     }
 
     /// Returns an unused statement id, because IAM requires unique ids.
-    fn unused_id(&self, right: Right, to: Option<&AccountId>) -> String {
-        let id = format!("{}{}", right.statement_id(), to.map(AccountId::as_str).unwrap_or_default());
+    fn unused_id(&self, right: Right, to: Option<&Grantee>) -> String {
+        let id = format!("{}{}", right.statement_id(), to.map(Grantee::id_suffix).unwrap_or_default());
         let is_free = |id: &String| !self.statements.iter().any(|statement| statement["Sid"] == **id);
         let others = (2..).map(|number| format!("{id}n{number}"));
         std::iter::once(id.clone()).chain(others).find(is_free).unwrap_or(id)

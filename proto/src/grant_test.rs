@@ -45,13 +45,33 @@ fn statements_of_people_stay_as_they_are() {
 
 #[test]
 fn another_account_is_named_in_the_registrys_policy() {
-    let [one, other] = ["111122223333", "444455556666"].map(account);
+    let [one, other] = ["111122223333", "444455556666"].map(account).map(Grantee::Account);
     let pull = grant(Right::Pull, "team/*");
     let text = pull.add_to(None, Some(&one)).expect("a policy");
     let text = pull.add_to(Some(&text), Some(&other)).expect("a policy");
     assert!(Policy::parse(text.as_bytes(), PolicyKind::Registry, Extensions::Refused).is_ok(), "{text}");
     let left = pull.remove_from(&text, Some(&one)).expect("readable").expect("it was granted");
     assert_eq!((Grant::all_in(&left, Some(&one)).len(), Grant::all_in(&left, Some(&other)).len()), (0, 1));
+}
+
+#[test]
+fn only_the_grants_to_all_apply_in_other_regions() {
+    let (pull, other) = (grant(Right::Pull, "base/*"), Grantee::Account(account("111122223333")));
+    let to_account = pull.add_to(None, Some(&other)).expect("a policy");
+    assert_eq!(policy_for_all_regions(&to_account, &pull.owner), None);
+    for group in Grantee::groups(&pull.owner) {
+        let text = pull.add_to(Some(&to_account), Some(&group)).expect("a policy");
+        assert!(Policy::parse(text.as_bytes(), PolicyKind::Registry, Extensions::Refused).is_ok(), "{text}");
+        let holders = |text: &str| {
+            let all = Grantee::all_in(text, &pull.owner).into_iter();
+            Vec::from_iter(all.filter(|to| Grant::all_in(text, Some(to)) == [pull.clone()]))
+        };
+        assert_eq!(holders(&text), [group.clone(), other.clone()]);
+        assert_eq!(holders(&policy_for_all_regions(&text, &pull.owner).expect("a policy")), [group]);
+        let by_hand = text.replace("GrantPullAll", "Open");
+        assert_eq!(policy_for_all_regions(&by_hand, &pull.owner), None);
+        assert_eq!([&text, &by_hand].map(|text| has_only_grants(text, &pull.owner)), [true, false]);
+    }
 }
 
 #[test]

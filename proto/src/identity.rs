@@ -106,6 +106,13 @@ impl Region {
 }
 
 impl RegistryId {
+    /// Returns the account's registry in the default region, whose rules for all regions also apply to this one. `None`:
+    /// this is that registry, or in a pseudo-region.
+    pub fn home(&self, default_region: &Region) -> Option<Self> {
+        let is_other = self.region != *default_region && !self.is_public() && !self.is_system();
+        is_other.then(|| Self { account: self.account.clone(), region: default_region.clone() })
+    }
+
     /// Returns the public registry of an account. All regions share it.
     pub fn public(account: AccountId) -> Self {
         Self { account, region: Region(PUBLIC_REGION.to_owned()) }

@@ -31,6 +31,7 @@ pub mod grant;
 pub mod host;
 pub mod identity;
 pub mod image_manifests;
+pub mod immutable_tags;
 pub mod import;
 pub mod integration;
 pub mod join;

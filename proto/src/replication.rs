@@ -53,10 +53,10 @@ impl ReplicationRules {
         self.0.iter().flat_map(|rule| rule.destinations.iter().cloned()).collect()
     }
 
-    /// Returns the destinations that get deletions, each with a prefix of the repositories concerned.
-    pub fn deleting(&self) -> BTreeSet<(&RegistryId, &str)> {
+    /// Returns the destinations that get `changes`, each with a prefix of the repositories concerned.
+    pub fn getting(&self, changes: ReplicatedChanges) -> BTreeSet<(&RegistryId, &str)> {
         let mut found = BTreeSet::new();
-        for rule in self.0.iter().filter(|rule| rule.deletes) {
+        for rule in self.0.iter().filter(|rule| rule.deletes || changes == ReplicatedChanges::Pushes) {
             for prefix in
                 rule.prefixes.iter().map(String::as_str).chain(rule.prefixes.is_empty().then_some(""))
             {

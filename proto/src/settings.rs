@@ -97,6 +97,12 @@ pub fn matches_wildcards(pattern: &str, text: &str) -> bool {
     rest.ends_with(last)
 }
 
+/// Returns the rank of a pattern. Of several that match a name, the closest one has the highest rank: it has the most
+/// characters besides `*`.
+pub fn specificity(pattern: &str) -> impl Ord + use<> {
+    (pattern.bytes().filter(|byte| *byte != b'*').count(), pattern.to_owned())
+}
+
 /// Filter of repositories or tags in a stored document of ECR's API.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct Filter {

@@ -98,6 +98,8 @@ pub const ROUTES: u32 = 22;
 pub const RETIRED_KEYS: u32 = 22;
 /// First level at which the commit of a blob names the last repair of the time that its upload knew.
 pub const KNOWN_REWINDS: u32 = 23;
+/// First level with immutable tags for patterns, and with gates for all regions.
+pub const PATTERN_PROTECTIONS: u32 = 23;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

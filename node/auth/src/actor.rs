@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster::{Metadata, ReadError, StateReader};
 use cluster_core::access::policy::Tags;
-use cluster_core::access::{Action, Caller, Context, Permission, Resource};
+use cluster_core::access::{Action, Caller, Context, DenyReason, Permission, Resource};
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::Page;
@@ -268,8 +268,8 @@ impl Actor {
         if self.check(&permission)? { Ok(()) } else { self.authorize(&permission) }
     }
 
-    /// Fails if a Deny with a condition on the tag applies to one of `tags`. For operations that remove tags with another
-    /// permission, and so need no Allow for `action`.
+    /// Fails if a Deny with a condition on the tag applies to one of `tags`, or a pattern protects one from the caller.
+    /// For operations that remove tags with another permission, and so need no Allow for `action`.
     pub fn refuse_denied_tags(
         &self,
         action: impl Into<PolicyAction>,
@@ -278,12 +278,24 @@ impl Actor {
     ) -> Result<(), AccessError> {
         let (permission, reader) =
             (self.permission(action.into(), resource.into())?, self.metadata.read_local()?);
-        let is_denied = self.authorizer.denies_tags(&reader, &self.identity, self.client, &permission, tags);
-        if !is_denied.map_err(ReadError::from)? {
+        let (authorizer, identity) = (&self.authorizer, &self.identity);
+        let cause = if authorizer
+            .denies_tags(&reader, identity, self.client, &permission, tags)
+            .map_err(ReadError::from)?
+        {
+            DenialCause::DeniedTags
+        } else if authorizer
+            .removes_immutable_tag(&reader, identity, self.client, &permission, tags)
+            .map_err(ReadError::from)?
+        {
+            let reason = format!("denied: {}", DenyReason::ImmutableTag);
+            authorizer.record(self.caller(), self.client, &permission, false, reason);
+            DenialCause::ImmutableTag
+        } else {
             return Ok(());
-        }
+        };
         let action = permission.policy_action().map(ToString::to_string).unwrap_or_default();
-        Err(self.denied(&permission, Denial { action, cause: DenialCause::DeniedTags }))
+        Err(self.denied(&permission, Denial { action, cause }))
     }
 
     /// Returns the next repositories that the caller may see, if it may not list all. `None`: the search took too long.

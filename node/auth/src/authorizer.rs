@@ -14,6 +14,7 @@ use cluster_core::access::{
 };
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Entity, EntityKind};
+use cluster_core::state::immutability::Immutability;
 use cluster_core::state::principal::{policy, principal_info, robot_token};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
@@ -34,6 +35,9 @@ use crate::denial::Denial;
 use crate::identity::{AuthMethod, Identity};
 use crate::policies::{ParsedPolicies, PolicyCache, PolicyOwner};
 use crate::robot;
+
+const DELETE_ACTION: &str = "ecr:BatchDeleteImage";
+const MUTABILITY_ACTION: &str = "ecr:PutImageTagMutability";
 
 /// Result of an authorization, by HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -361,7 +365,14 @@ impl Authorizer {
             return Ok(AccessResult::LoginNeeded);
         };
         let context = || client.context(permission.context().clone(), self.clock.now_ms());
+        let tags = Tags::These(permission.tag().map(std::slice::from_ref).unwrap_or_default());
+        let is_guarded = self.removes_immutable_tag(view, identity, client, permission, tags)?;
         let is_allowed = self.decide_with(identity, &policies, context, permission, |decision| {
+            let decision = if is_guarded && decision.is_allowed() {
+                &Decision::Deny(DenyReason::ImmutableTag)
+            } else {
+                decision
+            };
             on_decision(decision);
             decision.is_allowed()
         });
@@ -376,6 +387,32 @@ impl Authorizer {
             AccessResult::Allowed => Ok(AccessResult::Allowed),
             _ => Ok(AccessResult::InsufficientScope),
         }
+    }
+
+    /// Whether the request deletes a tag that a pattern makes immutable, although the caller may not change the
+    /// mutability of tags there. A deletion and a push would otherwise move the tag.
+    pub(super) fn removes_immutable_tag<V: View>(
+        &self,
+        view: &V,
+        identity: &Identity,
+        client: ClientInfo,
+        permission: &Permission,
+        tags: Tags<'_>,
+    ) -> StateResult<bool, V> {
+        let is_deletion = permission.policy_action().is_some_and(|action| action.as_str() == DELETE_ACTION);
+        let (true, Resource::Repository(id)) = (is_deletion, permission.resource()) else { return Ok(false) };
+        let immutability = Immutability::read(view, id)?;
+        let is_reached = match tags {
+            Tags::Any => immutability.has_patterns(),
+            Tags::These(tags) => {
+                tags.iter().try_fold(false, |found, tag| Ok(found || immutability.has_by_pattern(tag)?))?
+            }
+        };
+        let (true, Ok(action)) = (is_reached, MUTABILITY_ACTION.parse()) else { return Ok(is_reached) };
+        // No scope of a token has this action.
+        let (identity, needed) =
+            (Identity { grants: None, ..identity.clone() }, Permission::for_operation(action, id.into()));
+        Ok(self.check(view, &identity, client, &needed)? != AccessResult::Allowed)
     }
 
     /// Whether a Deny with a condition on the tag applies to one of `tags`. If so, writes that to the audit log.
@@ -449,7 +486,9 @@ impl Authorizer {
             }
         }
         let registry = match resource.registry() {
-            Some(registry) => self.policies.of_registry(view, registry)?,
+            Some(registry) => {
+                self.policies.of_registry(view, registry, &self.settings.default_registry.region)?
+            }
             None => None,
         };
         let (mut repository, mut resource_tags) = (None, BTreeMap::new());

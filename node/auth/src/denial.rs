@@ -23,6 +23,8 @@ pub enum DenialCause {
     ExplicitDeny,
     /// A policy denies the action for tags that the operation does not name, but would reach.
     DeniedTags,
+    /// The operation would remove a tag that a pattern makes immutable.
+    ImmutableTag,
     /// The caller administers these repositories, but the request goes beyond them or beyond its own permissions.
     NotDelegated(String),
     Other,
@@ -38,6 +40,7 @@ impl Denial {
     ) -> Self {
         let cause = match reason {
             Some(DenyReason::Explicit(_)) => DenialCause::ExplicitDeny,
+            Some(DenyReason::ImmutableTag) => DenialCause::ImmutableTag,
             Some(DenyReason::NoSessionAllow) => DenialCause::RobotLimit,
             _ => reason
                 .and_then(|reason| grant_command(caller, permission, reason, settings))
@@ -59,6 +62,9 @@ impl fmt::Display for Denial {
             DenialCause::DeniedTags => {
                 f.write_str("; a policy denies it for some tags, which this could remove")
             }
+            DenialCause::ImmutableTag => f.write_str(
+                " for tags that a pattern makes immutable: that needs the permission admin, or ecr:PutImageTagMutability",
+            ),
             DenialCause::NotDelegated(patterns) => {
                 write!(f, "; you can manage only {patterns}, and give only what no policy denies to you")
             }

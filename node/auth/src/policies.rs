@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use cluster_core::access::policy::AttachedPolicy;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Entity, RegistryDocument, RepositoryDocument};
+use cluster_core::record::{Entity, RepositoryDocument};
 use cluster_core::state::principal::robot_token::TokenId;
 use cluster_core::state::principal::role;
-use cluster_core::state::{StateResult, document, repository};
+use cluster_core::state::registry_policy::RegistryPolicies;
+use cluster_core::state::{StateResult, repository};
 use cluster_core::view::View;
 use lru::LruCache;
 use parking_lot::Mutex;
 use proto::grant::{Grant, GrantPattern, Right};
-use proto::identity::{AccountId, RegistryId};
+use proto::identity::{AccountId, Region, RegistryId};
 use proto::policy::{Policy, PolicyKind};
-use proto::settings::DocumentId;
 
 /// Maximum length of all cached texts, in bytes. A parsed policy takes about ten times as much memory.
 const MAX_TEXT_SIZE: usize = 4 << 20;
@@ -34,7 +34,8 @@ pub(super) enum PolicyOwner {
     /// The policy that all robot tokens of a team have.
     Team(AccountId, GrantPattern),
     Repository(RepositoryId),
-    Registry(RegistryId),
+    /// The policy of a registry, with the version of that of its home.
+    Registry(RegistryId, Version),
     /// The trust policy of a role: who may assume it.
     Trust(Entity),
 }
@@ -93,13 +94,20 @@ impl PolicyCache {
         kind: PolicyKind,
         read: impl FnOnce() -> Result<Vec<(String, String)>, E>,
     ) -> Result<Arc<ParsedPolicies>, E> {
-        let key = (owner, version);
+        self.get_parsed((owner, version), || Ok(ParsedPolicies::parse(read()?, kind)))
+    }
+
+    fn get_parsed<E>(
+        &self,
+        key: (PolicyOwner, Version),
+        parse: impl FnOnce() -> Result<ParsedPolicies, E>,
+    ) -> Result<Arc<ParsedPolicies>, E> {
         let cached = self.0.lock().parsed.get(&key).cloned();
         if let Some(parsed) = cached {
             return Ok(parsed);
         }
         // Parsed without the lock, so that other requests do not wait.
-        let parsed = Arc::new(ParsedPolicies::parse(read()?, kind));
+        let parsed = Arc::new(parse()?);
         let mut cache = self.0.lock();
         cache.weight += parsed.weight;
         if let Some((_, before)) = cache.parsed.push(key, parsed.clone()) {
@@ -143,12 +151,18 @@ impl PolicyCache {
         &self,
         view: &V,
         id: &RegistryId,
+        default_region: &Region,
     ) -> StateResult<Option<Arc<ParsedPolicies>>, V> {
-        let record = document::document(view, id, RegistryDocument::Policy, &DocumentId::singleton())?;
-        let Some(record) = record else { return Ok(None) };
-        let read = || Ok(unnamed_policy(record.text));
-        self.get(PolicyOwner::Registry(id.clone()), record.changed_index, PolicyKind::Registry, read)
-            .map(Some)
+        let policies = RegistryPolicies::read(view, id, id.home(default_region).as_ref())?;
+        let [own, of_home] = policies.versions();
+        if (own, of_home) == (0, 0) {
+            return Ok(None);
+        }
+        let parse = || {
+            let weight = policies.text_size() + BASE_WEIGHT;
+            Ok(ParsedPolicies { policies: vec![(String::new(), policies.parse())], weight })
+        };
+        self.get_parsed((PolicyOwner::Registry(id.clone(), of_home), own), parse).map(Some)
     }
 
     /// Returns the trust policy of a role. `None` if the role does not exist.

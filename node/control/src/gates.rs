@@ -3,16 +3,19 @@
 
 mod document;
 
-use crate::documents::{Edit, Mode, SettingQuery, Stored, retry};
+use crate::documents::{Edit, Mode, SettingQuery, retry};
 use crate::integrations::signer;
 use auth::actor::Actor;
-use cluster_core::state;
+use cluster_core::plan::problems::ungated_replicas;
+use cluster_core::record::RegistryDocument;
+use cluster_core::state::{self, patterns::PatternRule};
 use gates::gate::{check_image, scan_for_gate};
 use gates::scan::advisory_store::advisories;
 use macros::boxed;
 use proto::admin::gate::{
     ExceptionTerms, GateCheck, GateExceptionRequest, GateInfo, Gates, NewGate, SigningKeys, UnratedRequest,
 };
+use proto::admin::rules::Regions;
 use proto::admin::scan::ScanRequest;
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::finding::Severity;
@@ -24,14 +27,16 @@ use serde::Deserialize;
 use store::recall::recall_of_image;
 
 use crate::names::{AuthorizedImage, find_image};
-use crate::{Control, Error, Result, unmatched};
+use crate::{Control, Error, Result, all_regions, unmatched};
 use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::PutRegistryScanningConfiguration;
-const READ_ACTION: Ecr = Ecr::GetRegistryScanningConfiguration;
+pub(crate) const READ_ACTION: Ecr = Ecr::GetRegistryScanningConfiguration;
 /// Unknown is not clean.
 const DEFAULT_UNRATED: Severity = Severity::High;
-const NOT_FOUND: Error = Error::NotFound("there is no gate of this pattern: `shoal gate list` shows all");
+const NOT_FOUND: Error = Error::NotFound(
+    "there is no gate of this pattern: `shoal gate list` shows all, and those for all regions belong to the default region",
+);
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -43,7 +48,7 @@ pub struct GateQuery {
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: GateQuery) -> Result<Gates> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), READ_ACTION)?;
-    list_gates(control, actor, &registry).await
+    list_gates(control, &registry).await
 }
 
 #[boxed]
@@ -87,18 +92,47 @@ async fn change(
     (registry, pattern): (Option<&str>, &str),
     new_gate: &(dyn Fn(&Edit<'_, Gate>) -> Result<Gate> + Sync),
 ) -> Result<Changed<Gates>> {
-    let registry = control.authorize_registry(actor, registry, WRITE_ACTION)?;
-    let (id, documents) = (gate_id(pattern)?, control.documents(actor, &registry).in_mode(mode));
+    let (registry, id) = &authorize_change(control, actor, registry, pattern).await?;
+    let documents = control.documents(actor, registry).in_mode(mode);
     control.refuse_on_edge()?;
     let (mut difference, warning) = retry(|| async {
-        let edit = documents.edit(&id).await?;
+        let edit = documents.edit(id).await?;
         let gate = with_defaults(new_gate(&edit)?)?;
+        if gate.all_regions {
+            all_regions::authorize(control, actor, (WRITE_ACTION, false), registry).await?;
+        }
         let warning = check_data(control, &gate).await?;
         Ok::<_, Error>((edit.store(gate).await?.difference, warning))
     })
     .await?;
-    difference.notes = unmatched::notes(control, actor, &registry, &[pattern]);
-    Ok(Changed { result: Gates { warning, ..list_gates(control, actor, &registry).await? }, difference })
+    difference.notes = unmatched::notes(control, actor, registry, &[pattern]);
+    if mode == Mode::Store {
+        let replicas = ungated_replicas(&control.read().await?, registry)?;
+        for replica in replicas.iter().filter(|replica| replica.pattern == pattern).take(unmatched::MAX_NOTES)
+        {
+            let remedy = if replica.is_in_reach { "add --all-regions" } else { "set it there too" };
+            difference.notes.push(format!("{}: {remedy}", replica.summary()));
+        }
+    }
+    Ok(Changed { result: Gates { warning, ..list_gates(control, registry).await? }, difference })
+}
+
+/// Returns the registry and the id of a gate that the caller may change as it is now.
+async fn authorize_change(
+    control: &Control,
+    actor: &Actor,
+    registry: Option<&str>,
+    pattern: &str,
+) -> Result<(RegistryId, DocumentId)> {
+    let (registry, id) = (control.authorize_registry(actor, registry, WRITE_ACTION)?, gate_id(pattern)?);
+    control.refuse_on_edge()?;
+    let same = |other: &str| other == pattern;
+    let present =
+        state::patterns::in_registry(&control.read().await?, &registry, RegistryDocument::Gate, same)?;
+    if present.iter().any(|gate| gate.registry == registry && gate.is_for_all_regions()) {
+        all_regions::authorize(control, actor, (WRITE_ACTION, false), &registry).await?;
+    }
+    Ok((registry, id))
 }
 
 fn with_defaults(mut gate: Gate) -> Result<Gate> {
@@ -130,8 +164,8 @@ async fn check_data(control: &Control, gate: &Gate) -> Result<Option<String>> {
 /// Changes how a gate counts findings without a severity, and nothing else.
 #[boxed]
 pub async fn set_unrated(control: &Control, actor: &Actor, request: UnratedRequest) -> Result<Gates> {
-    let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
-    let id = gate_id(&request.pattern)?;
+    let (registry, id) =
+        authorize_change(control, actor, request.registry.as_deref(), &request.pattern).await?;
 
     // From now on, the gate refuses all images if its data is missing.
     if let Some(stored) = control.documents(actor, &registry).find::<Gate>(&id).await? {
@@ -145,24 +179,24 @@ pub async fn set_unrated(control: &Control, actor: &Actor, request: UnratedReque
         Ok(gate)
     };
     control.documents(actor, &registry).update(&id, change).await?;
-    list_gates(control, actor, &registry).await
+    list_gates(control, &registry).await
 }
 
 #[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: GateQuery) -> Result<Gates> {
-    let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
-    let id = gate_id(query.pattern.as_deref().unwrap_or_default())?;
+    let pattern = query.pattern.as_deref().unwrap_or_default();
+    let (registry, id) = authorize_change(control, actor, query.registry.as_deref(), pattern).await?;
     if !control.documents(actor, &registry).delete::<Gate>(&id).await? {
         return Err(NOT_FOUND);
     }
-    list_gates(control, actor, &registry).await
+    list_gates(control, &registry).await
 }
 
 /// Adds, replaces or removes an exception.
 #[boxed]
 pub async fn set_exception(control: &Control, actor: &Actor, request: GateExceptionRequest) -> Result<Gates> {
-    let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
-    let id = gate_id(&request.pattern)?;
+    let (registry, id) =
+        authorize_change(control, actor, request.registry.as_deref(), &request.pattern).await?;
     let change = |gate: Option<Gate>| {
         let mut gate = gate.ok_or(NOT_FOUND)?;
         let before = gate.exceptions.len();
@@ -179,7 +213,7 @@ pub async fn set_exception(control: &Control, actor: &Actor, request: GateExcept
         Ok(gate)
     };
     control.documents(actor, &registry).update(&id, change).await?;
-    list_gates(control, actor, &registry).await
+    list_gates(control, &registry).await
 }
 
 /// Public keys of managed signing, for gates and for cosign.
@@ -229,18 +263,26 @@ fn gate_id(pattern: &str) -> Result<DocumentId> {
     pattern.as_str().parse().map_err(Error::invalid)
 }
 
-async fn list_gates(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Gates> {
-    let info = |Stored { id, value: mut gate, changed_ms, .. }: Stored<Gate>| {
-        let unrated = gate.scan.as_mut().filter(|scan| scan.severity.is_some()).map(|scan| {
-            scan.unrated
-                .take_if(|unrated| *unrated == DEFAULT_UNRATED)
-                .or(scan.unrated)
-                .unwrap_or(Severity::Undefined)
-        });
-        // Commands of earlier releases refuse a gate with unknown fields.
-        let passes_unsigned_json = !std::mem::take(&mut gate.uses_roles) && gate.signatures.is_some();
-        GateInfo { pattern: id.to_string(), gate, unrated, passes_unsigned_json, changed_ms }
-    };
-    let gates = control.documents(actor, registry).list().await?.into_iter().map(info).collect();
-    Ok(Gates { gates, warning: None })
+/// `None`: only a newer release can read the gate.
+pub(crate) fn gate_info(rule: &PatternRule) -> Option<GateInfo> {
+    let mut gate = Gate::read(&rule.record.text).ok()?;
+    let unrated = gate.scan.as_mut().filter(|scan| scan.severity.is_some()).map(|scan| {
+        scan.unrated
+            .take_if(|unrated| *unrated == DEFAULT_UNRATED)
+            .or(scan.unrated)
+            .unwrap_or(Severity::Undefined)
+    });
+    // Commands of earlier releases refuse a gate with unknown fields.
+    let passes_unsigned_json = !std::mem::take(&mut gate.uses_roles) && gate.signatures.is_some();
+    let regions = Regions::new(&rule.registry, std::mem::take(&mut gate.all_regions));
+    let (pattern, changed_ms) = (rule.pattern.to_string(), rule.record.changed_ms);
+    Some(GateInfo { pattern, gate, unrated, passes_unsigned_json, regions, changed_ms })
+}
+
+/// Includes the gates of the default region that cover all.
+async fn list_gates(control: &Control, registry: &RegistryId) -> Result<Gates> {
+    let reader = control.metadata.read().await?;
+    let mut rules = state::patterns::in_registry(&reader, registry, RegistryDocument::Gate, |_| true)?;
+    rules.sort_by(|a, b| a.pattern.cmp(&b.pattern));
+    Ok(Gates { gates: rules.iter().filter_map(gate_info).collect(), warning: None })
 }

@@ -8,6 +8,7 @@
 //! operations.
 
 pub mod access;
+mod all_regions;
 pub mod audit_trail;
 pub mod backup;
 pub mod bucket;

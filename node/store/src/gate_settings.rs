@@ -3,19 +3,16 @@
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, RegistryDocument};
 use cluster_core::state;
-use proto::gate::{Gate, GatePattern, MAX_GATES};
+use proto::gate::{Gate, GatePattern};
 
 use crate::Store;
 use crate::error::Result;
 
 /// Returns the gate that applies to a repository.
 pub fn gate_of(store: &Store, repository: &RepositoryId) -> Result<Option<(GatePattern, DocumentRecord)>> {
-    let (reader, kind) = (store.metadata.read_local()?, RegistryDocument::Gate);
-    let gates = state::document::documents(&reader, &repository.registry, kind, None, MAX_GATES)?.items;
-    let parsed =
-        gates.into_iter().filter_map(|(id, gate)| Some((id.as_str().parse::<GatePattern>().ok()?, gate)));
-    let matching = parsed.filter(|(pattern, _)| pattern.matches(&repository.name));
-    Ok(matching.max_by_key(|(pattern, _)| pattern.specificity()))
+    let gate = state::patterns::closest(&store.metadata.read_local()?, repository, RegistryDocument::Gate)?;
+    let parsed = gate.map(|gate| gate.pattern.as_str().parse().map(|pattern| (pattern, gate.record)));
+    Ok(parsed.transpose()?)
 }
 
 /// Whether a gate applies to the repository, in any mode.

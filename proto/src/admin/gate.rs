@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::rules::Regions;
 use crate::day::Day;
 use crate::finding::Severity;
 use crate::gate::{ExceptionTarget, Gate, GateMode, TrustedKey};
@@ -79,6 +80,9 @@ pub struct GateInfo {
     /// Whether the gate is from an earlier release, and asks for no signature of artifacts that contain only JSON.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub passes_unsigned_json: bool,
+    /// `gate.all_regions` is left out, like `scan.unrated`.
+    #[serde(flatten)]
+    pub regions: Regions,
     /// Time of the last change, milliseconds since 1970.
     pub changed_ms: u64,
 }

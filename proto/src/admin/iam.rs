@@ -19,8 +19,8 @@ pub use response::{
 
 pub use entity::{IamEntityKind, IamEntityRef};
 pub use grant::{
-    AllowedPrincipal, AllowedPrincipals, GrantInfo, GrantRequest, GrantTarget, Grants, RobotGrant,
-    WhoCanRequest, WorkloadGrant, WorkloadRole,
+    AllowedPrincipal, AllowedPrincipals, GrantInfo, GrantRequest, GrantTarget, Grants, RegistryGrant,
+    RobotGrant, WhoCanRequest, WorkloadGrant, WorkloadRole,
 };
 
 /// Request body of `POST /api/v1/iam`. If an optional `user` is absent, the call applies to the caller, which is the

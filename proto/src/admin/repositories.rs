@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::TagMutability;
+use crate::settings::{TagFilter, TagMutability};
 
 /// Parameters of `GET /api/v1/repositories`. Repositories are listed by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -81,6 +81,9 @@ pub struct TagMutabilityRequest {
     pub name: String,
     /// Replaces the setting with its exceptions.
     pub tag_mutability: TagMutability,
+    /// Filters of the tags that get the opposite mutability, such as `v*`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exceptions: Vec<TagFilter>,
 }
 
 /// Body of `POST /api/v1/repositories/two-regions`.

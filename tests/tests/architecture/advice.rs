@@ -70,6 +70,10 @@ const ADVICE: &[(ProblemKind, Advice)] = &[
     (RobotExpires, AppliedBy("an_expiring_token_of_another_account_is_revoked")),
     (PasswordExpires, AppliedBy("the_advice_ends_the_problems_of_a_user_who_no_longer_signs_in")),
     (GateWithoutData, AppliedBy("the_advised_download_brings_what_a_gate_lacks")),
+    (
+        ReplicaWithoutGate,
+        AppliedBy("a_replica_without_the_gate_of_its_source_is_a_problem_until_it_covers_all_regions"),
+    ),
     (GatePassesUnrated, AppliedBy("a_stored_gate_passes_unrated_findings_until_its_operator_decides")),
     (GatePassesUnsignedJson, AppliedBy("a_stored_gate_passes_unsigned_json_until_it_is_set_again")),
     (FailedSource, AppliedBy("a_source_that_fails_keeps_its_data_and_is_named")),

@@ -257,8 +257,31 @@ pub fn decide<'p>(request: &Request<'_>, settings: &AccessSettings, policies: &P
         Decision::Deny(_) if settings.allows_anonymous(request.permission) => {
             Decision::Allow(AllowReason::AnonymousPull)
         }
-        _ => decision,
+        Decision::Deny(_) => allowed_without_login(request, settings, policies).unwrap_or(decision),
+        Decision::Allow(_) => decision,
     }
+}
+
+/// Returns the decision for an anonymous caller, if that may read what the request reads. Clients send their login with
+/// every pull, even that of another account or of a robot with few permissions.
+fn allowed_without_login<'p>(
+    request: &Request<'_>,
+    settings: &AccessSettings,
+    policies: &Policies<'p>,
+) -> Option<Decision<'p>> {
+    if *request.caller == Caller::Anonymous || !request.permission.action.is_some_and(Action::is_read) {
+        return None;
+    }
+    let build_context = || {
+        let mut context = (request.build_context)();
+        context.set(ConditionKey::UserId, Some(Caller::Anonymous.user_id(0)));
+        context
+    };
+    let request =
+        Request { caller: &Caller::Anonymous, permission: request.permission, build_context: &build_context };
+    let of_resource =
+        Policies { repository: policies.repository, registry: policies.registry, ..Policies::default() };
+    Some(decide_by_policies(&request, settings, &of_resource)).filter(Decision::is_allowed)
 }
 
 fn is_own_password(request: &Request<'_>) -> bool {

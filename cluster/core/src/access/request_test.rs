@@ -133,6 +133,40 @@ fn anonymous_callers_read_a_repository_whose_policy_allows_everyone() {
 }
 
 #[test]
+fn a_login_does_not_close_what_is_open_to_everybody() {
+    let statement = |condition: &str| {
+        let text =
+            format!(r#"{{"Statement":{{"Effect":"Allow","Principal":"*","Action":"ecr:*"{condition}}}}}"#);
+        parse(&text, PolicyKind::Repository)
+    };
+    let (open, of_alice) =
+        (statement(""), statement(r#","Condition":{"StringEquals":{"aws:userid":"alice"}}"#));
+    let (narrow, denying) = (identity_policy("Allow", "ecr:ListImages"), identity_policy("Deny", "ecr:*"));
+    let with_id = || {
+        let mut context = Context::default();
+        context.insert(ConditionKey::UserId, "alice".to_owned());
+        context
+    };
+    let [own, foreign] = ["000000000001", "000000000002"].map(|account| user(&registry(account).account));
+    for (caller, session, policy, action, expected) in [
+        (&foreign, None, &open, Action::ReadManifest, true),
+        (&own, Some(&narrow), &open, Action::ReadManifest, true),
+        (&own, Some(&narrow), &open, Action::PutManifest, false),
+        (&own, Some(&denying), &open, Action::ReadManifest, false),
+        (&own, Some(&narrow), &of_alice, Action::ReadManifest, false),
+    ] {
+        let permission = Permission::for_action(action, repository(&default_registry()));
+        let request = Request { caller, permission: &permission, build_context: &with_id };
+        let policies = Policies { session, repository: Some(policy), ..Policies::default() };
+        assert_eq!(
+            decide(&request, &settings(false), &policies).is_allowed(),
+            expected,
+            "{caller} {action:?}"
+        );
+    }
+}
+
+#[test]
 fn anonymous_writes_are_denied_even_if_a_policy_allows_everyone() {
     for registry in [default_registry(), RegistryId::public(default_registry().account)] {
         let kind = PolicyKind::of_repository(&registry);

@@ -16,6 +16,7 @@ mod network;
 mod node;
 mod password;
 mod problem;
+mod replica_gate;
 mod replication;
 mod robot;
 mod scanning;
@@ -30,6 +31,7 @@ pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, release_problem, re
 pub use facts::{ClusterFacts, FailedJob, ObservedNode, ScheduledBackups};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
+pub use replica_gate::{UngatedReplica, ungated_replicas};
 pub use replication::DeniedDeletions;
 pub use robot::{ExpiringRobot, needs_warning};
 pub use scanning::{FailedSource, ScanGate, ScanningFacts};

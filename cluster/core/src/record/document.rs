@@ -99,10 +99,13 @@ pub enum RegistryDocument {
     /// Number of an encryption key that has made room for a new one, one for each. Only in the cluster's default registry,
     /// since [`crate::format_level::RETIRED_KEYS`].
     RetiredKey,
+    /// Rule that makes tags immutable, one for each repository pattern. Since
+    /// [`crate::format_level::PATTERN_PROTECTIONS`].
+    ImmutableTags,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -135,6 +138,7 @@ impl RegistryDocument {
         Self::TagWatch,
         Self::DeletionCount,
         Self::RetiredKey,
+        Self::ImmutableTags,
     ];
 
     /// Returns the number of the kind in keys and messages.
@@ -155,6 +159,7 @@ impl RegistryDocument {
             Self::Bucket => format_level::HOME_BUCKET,
             Self::Recall | Self::TagWatch | Self::DeletionCount => format_level::RECALLS,
             Self::RetiredKey => format_level::RETIRED_KEYS,
+            Self::ImmutableTags => format_level::PATTERN_PROTECTIONS,
             _ => format_level::OLDEST,
         }
     }

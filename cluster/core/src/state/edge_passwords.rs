@@ -7,16 +7,18 @@
 
 use std::collections::BTreeSet;
 
-use proto::identity::{AccountId, RegistryId};
+use proto::identity::AccountId;
 use proto::policy::action::ActionName;
 use proto::policy::{Policy, PolicyKind};
 use proto::repository_pattern::RepositoryPattern;
 use proto::settings::DocumentId;
 
 use super::page::all_rows;
+use super::patterns;
 use super::principal::policy::policies;
 use super::principal::principal_info::principal_info;
-use super::records::{StateError, StateResult, decode, inconsistent, read};
+use super::records::{StateError, StateResult, decode, inconsistent};
+use super::registry_policy::RegistryPolicies;
 use crate::access::policy::possible::{PossibleRequests, Resources};
 use crate::access::{Action, Caller, Verb};
 use crate::key::{self, KeyScope};
@@ -51,7 +53,7 @@ pub(super) struct PasswordFilter {
 /// Pattern of the edge, with the policies of its resources.
 pub(super) struct PatternPolicies {
     pattern: RepositoryPattern,
-    registry: Option<Policy>,
+    registry: Policy,
     /// Names and policies of the matching repositories that have one.
     repositories: Vec<(String, Policy)>,
 }
@@ -115,7 +117,8 @@ impl PasswordFilter {
 impl PatternPolicies {
     pub(super) fn read<V: View>(view: &V, pattern: &RepositoryPattern) -> StateResult<Self, V> {
         let parse = |document: DocumentRecord, kind| Policy::parse_stored(document.text.as_bytes(), kind);
-        let registry = read(view, &registry_policy_key(pattern.registry()))?;
+        let home = patterns::home(view, pattern.registry())?;
+        let registry = RegistryPolicies::read(view, pattern.registry(), home.as_ref())?.parse();
         let prefix =
             key::repository_name_prefix(key::REPOSITORY_DOCUMENTS, pattern.registry(), pattern.prefix());
         let repositories = all_rows(view, &prefix, |row| match key::scope(row.key) {
@@ -129,14 +132,14 @@ impl PatternPolicies {
         })?;
         Ok(Self {
             pattern: pattern.clone(),
-            registry: registry.map(|document| parse(document, PolicyKind::Registry)),
+            registry,
             repositories: repositories.into_iter().flatten().collect(),
         })
     }
 
     /// Returns the policies of the registry and of the matching repositories.
     pub(super) fn all(&self) -> impl Iterator<Item = &Policy> {
-        self.registry.iter().chain(self.repositories.iter().map(|(_, policy)| policy))
+        [&self.registry].into_iter().chain(self.repositories.iter().map(|(_, policy)| policy))
     }
 
     /// Returns whether the caller could pull, push or delete in a repository that matches.
@@ -153,7 +156,7 @@ impl PatternPolicies {
             let resource = format!("repository/{name}");
             let arns =
                 Resources::Matching(["arn", "aws", service, region, registry.account.as_str(), &resource]);
-            let policies: Vec<&Policy> = self.registry.iter().chain(policy).collect();
+            let policies: Vec<&Policy> = [&self.registry].into_iter().chain(policy).collect();
             actions.iter().any(|action| requests.could_allow(action, arns, &policies))
         };
         could_allow(self.pattern.pattern(), None)
@@ -169,8 +172,12 @@ pub(super) fn identity_policies<V: View>(view: &V, caller: &Caller) -> StateResu
     Ok(texts.iter().map(|(_, text)| Policy::parse_stored(text.as_bytes(), PolicyKind::Identity)).collect())
 }
 
-fn registry_policy_key(registry: &RegistryId) -> Vec<u8> {
-    key::registry_document(registry, RegistryDocument::Policy, &DocumentId::singleton())
+/// The policy of one region can have grants for all, so that of every registry counts.
+fn is_registry_policy(key: &[u8]) -> bool {
+    let policy =
+        |registry| key::registry_document(&registry, RegistryDocument::Policy, &DocumentId::singleton());
+    key.starts_with(key::REGISTRY_DOCUMENTS)
+        && key::parse_document_registry(key).is_some_and(|registry| key == policy(registry))
 }
 
 /// Returns whether the value of the key can have a password hash.
@@ -186,17 +193,13 @@ pub(super) fn login_keys<V: View>(view: &V) -> StateResult<Vec<Vec<u8>>, V> {
 
 /// Returns whether the edge needs all logins again after this change of its state. A change of a user's own policies or
 /// groups also changes the user's record, and one of a group's policies the group's record.
-pub(super) fn affects_all_logins(
-    repositories: &[RepositoryPattern],
-    key: &[u8],
-    value: Option<&[u8]>,
-) -> bool {
+pub(super) fn affects_all_logins(key: &[u8], value: Option<&[u8]>) -> bool {
     // A full node that starts or is removed may have run a release that sent all hashes.
     let is_edge = |value| NodeRecord::decode(value).is_ok_and(|node| node.kind == NodeKind::Edge);
     key.starts_with(key::GROUPS)
         || key::is_repository_policy(key)
         || (key.starts_with(key::NODES) && !value.is_some_and(is_edge))
-        || repositories.iter().any(|pattern| key == registry_policy_key(pattern.registry()))
+        || is_registry_policy(key)
 }
 
 /// Returns the password hashes in this node's state.

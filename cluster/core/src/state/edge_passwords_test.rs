@@ -17,7 +17,11 @@ fn policy(statements: &str, kind: PolicyKind) -> Policy {
 fn filter() -> PasswordFilter {
     let pattern = format!("{ACCOUNT}/home/shop/*").parse().unwrap();
     PasswordFilter {
-        patterns: vec![PatternPolicies { pattern, registry: None, repositories: Vec::new() }],
+        patterns: vec![PatternPolicies {
+            pattern,
+            registry: Policy { statements: Vec::new() },
+            repositories: Vec::new(),
+        }],
         withholds_admin_passwords: true,
         default_account: ACCOUNT.parse().ok(),
     }

@@ -134,7 +134,7 @@ impl<'a> FilteredState<'a> {
                 KeyScope::AllNodes | KeyScope::Repository(..) => {}
             }
             let value = view.get(key).map_err(StateError::View)?;
-            needs_all_logins |= affects_all_logins(self.repositories, key, value.as_deref());
+            needs_all_logins |= affects_all_logins(key, value.as_deref());
             let mut flow = visit(key, value.as_deref());
             if let (ControlFlow::Continue(()), Some((repository, digest))) = (flow, key::parse_link(key)) {
                 blobs.insert((digest, true));

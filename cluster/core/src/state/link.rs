@@ -9,7 +9,7 @@ use proto::digest::Digest;
 
 use super::blob::{LEASE_MS, STAGING_MS, blob, link, linked_blob};
 use super::records::{ApplyContext, StateResult, inconsistent, last_rewind, write};
-use super::{cluster, copies, repository, usage};
+use super::{copies, patterns, repository, usage};
 use crate::command::{CommitBlob, MountBlob, RepositoryRefusal, Response};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
@@ -87,15 +87,6 @@ pub(super) fn mount<V: ViewMut>(
     Ok(Response::NotMounted)
 }
 
-/// Returns whether the repository's registry is in another region than the cluster's default registry, and that region
-/// can have nodes.
-fn is_in_other_region<V: View>(view: &V, id: &RepositoryId) -> StateResult<bool, V> {
-    let cluster = cluster::cluster(view)?;
-    let region = &id.registry.region;
-    let can_have_nodes = !region.is_public() && !id.registry.is_system();
-    Ok(can_have_nodes && cluster.is_some_and(|cluster| cluster.registry.region != *region))
-}
-
 /// Links an existing blob in a repository, whichever repositories link it already.
 pub(super) fn link_existing<V: ViewMut>(
     view: &mut V,
@@ -125,7 +116,7 @@ fn write_link<V: ViewMut>(
     if before.is_none() {
         view.put(key::linking_repository(id, digest), Vec::new());
         record.links += 1;
-        if is_in_other_region(view, id)? {
+        if patterns::home(view, &id.registry)?.is_some() {
             *record.regions.entry(id.registry.region.clone()).or_default() += 1;
         }
     }

@@ -92,6 +92,25 @@ pub fn prefix_limits<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<(S
     Ok(limits)
 }
 
+/// Returns the limits that an operator has set and that apply to a repository, each with the repositories for which it
+/// was set. `*` is the whole registry.
+pub fn configured_limits<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<(Quota, String, u64)>, V> {
+    let mut limits = Vec::new();
+    for quota in Quota::ALL.into_iter().filter(|quota| quota.is_of_prefix()) {
+        let scopes =
+            once(id.name.to_string()).chain(prefixes(&id.name)).map(|scope| (quota_id(quota, &scope), scope));
+        for (document, scope) in scopes.chain([(quota.to_string(), "*".to_owned())]) {
+            let Some(limit) = configured_limit(view, &id.registry, &document)? else { continue };
+            limits.push((quota, scope, limit));
+            // Only the limits on total sizes add up.
+            if quota.is_of_repository() {
+                break;
+            }
+        }
+    }
+    Ok(limits)
+}
+
 /// Returns the id of the document that sets a quota for one repository, or for a prefix such as `team/*`.
 pub fn quota_id(quota: Quota, repositories: &str) -> String {
     format!("{quota}/{repositories}")

@@ -8,13 +8,14 @@ use std::collections::btree_map::Entry;
 
 use proto::identity::RegistryId;
 use proto::settings::CreationTemplate;
-use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota, matches_wildcards};
+use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota};
 
+use super::document::document;
 use super::document::note_change;
-use super::document::{document, documents};
 use super::event_consumer::document_jobs;
 use super::job::{self, next_start};
 use super::page::has_at_least;
+use super::patterns::{self, PatternRule};
 use super::records::{ApplyContext, StateResult, write};
 use super::removal::{self, delete_with_job};
 use super::repository::{self, refused, repository, repository_count};
@@ -92,7 +93,8 @@ fn create<V: ViewMut>(
     let mut uses_roles = has_roles(context) && templates_use_roles(view, id)?;
     if context.entry_level >= format_level::LIFECYCLE_PATTERNS
         && let Entry::Vacant(entry) = create.documents.entry(RepositoryDocument::LifecyclePolicy)
-        && let Some(policy) = policy_of_pattern(view, id)?
+        && let Some(PatternRule { record: policy, .. }) =
+            patterns::closest(view, id, RegistryDocument::LifecyclePattern)?
     {
         uses_roles = has_roles(context) && policy.uses_roles;
         entry.insert(policy.text);
@@ -107,15 +109,6 @@ fn create<V: ViewMut>(
     }
     write(view, key::repository(id), &record);
     Ok(Response::RepositoryChanged { created_ms })
-}
-
-/// Returns the lifecycle policy of the matching pattern that has the most characters other than `*`.
-fn policy_of_pattern<V: View>(view: &V, id: &RepositoryId) -> StateResult<Option<DocumentRecord>, V> {
-    let mut patterns =
-        documents(view, &id.registry, RegistryDocument::LifecyclePattern, None, usize::MAX)?.items;
-    patterns.retain(|(pattern, _)| matches_wildcards(pattern.as_str(), id.name.as_str()));
-    let closest = patterns.into_iter().max_by_key(|(pattern, _)| pattern.as_str().replace('*', "").len());
-    Ok(closest.map(|(_, policy)| policy))
 }
 
 fn has_roles(context: ApplyContext) -> bool {

@@ -3,10 +3,10 @@
 mod workflow;
 
 use proto::admin::iam::{
-    AllowedPrincipal, AllowedPrincipals, GrantInfo, GrantRequest, GrantTarget, Grants, IamCall,
-    WhoCanRequest, WorkloadGrant, WorkloadRole,
+    AllowedPrincipal, AllowedPrincipals, GrantRequest, GrantTarget, Grants, IamCall, WhoCanRequest,
+    WorkloadGrant, WorkloadRole,
 };
-use proto::grant::{GrantPattern, Right};
+use proto::grant::{Grant, GrantPattern, Right};
 use proto::identity::AccountId;
 use proto::name::RepositoryName;
 use proto::oidc::ProviderName;
@@ -19,7 +19,8 @@ use crate::output::{columns, render, warn};
 /// Arguments of `shoal grant` and `shoal revoke`.
 #[derive(Debug, clap::Args)]
 pub struct GrantArgs {
-    /// A user such as alice, or group/NAME, role/NAME, or the 12 digits of another account. Or a CI job or pod
+    /// A user such as alice, or group/NAME, role/NAME, or the 12 digits of another account. For pulls, also
+    /// all:users of the account, or all:anonymous, which is everybody, even without a login. Or a CI job or pod
     /// that logs in without a secret: github:OWNER/REPOSITORY, gitlab:GROUP/PROJECT,
     /// kubernetes:PROVIDER:NAMESPACE/SERVICE-ACCOUNT
     #[arg(value_name = "NAME", value_parser = target, add = crate::complete::grant_target())]
@@ -84,7 +85,12 @@ pub struct WhoCanArgs {
 
 pub(crate) fn grant(args: GrantArgs) -> Result<String, ClientError> {
     let (name, request) = request(&args)?;
-    let message = format!("{name} can {} {} from now on", verb(args.right), args.repositories);
+    let regions = match args.to {
+        Target::Principal(GrantTarget::Account(_)) => ", only in the default region",
+        Target::Principal(GrantTarget::AllUsers | GrantTarget::Anonymous) => ", in all regions",
+        Target::Principal(GrantTarget::Entity(_)) | Target::Workload(_) => "",
+    };
+    let message = format!("{name} can {} {} from now on{regions}", verb(args.right), args.repositories);
     let request = match request {
         Request::Principal(request) => return args.account.change(&IamCall::Grant(request), &message),
         Request::Workload(request) => request,
@@ -142,11 +148,11 @@ fn request(args: &GrantArgs) -> Result<(String, Request), ClientError> {
 
 pub(crate) fn list(account: &AccountArgs) -> Result<String, ClientError> {
     account.show(&IamCall::ListGrants {}, |list: &Grants| {
-        let row = |GrantInfo { to, grant }: &GrantInfo| {
+        let row = |(to, grant): (GrantTarget, &Grant)| {
             vec![grant.repositories.to_string(), grant.right.to_string(), to.to_string()]
         };
         let more = if list.more { "and more: `shoal who-can` shows those of one repository\n" } else { "" };
-        columns(&["REPOSITORIES", "PERMISSION", "NAME"], list.grants.iter().map(row)) + more
+        columns(&["REPOSITORIES", "PERMISSION", "NAME"], list.all().into_iter().map(row)) + more
     })
 }
 

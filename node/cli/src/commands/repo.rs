@@ -1,16 +1,18 @@
 //! `shoal repo`: lists, shows, creates and deletes repositories.
 
+mod show;
+mod update;
+
 use clap::Subcommand;
 use proto::admin::repositories::{
-    NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, TagMutabilityRequest,
-    TwoRegions, TwoRegionsRequest,
+    NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, TwoRegions, TwoRegionsRequest,
 };
 use proto::settings::TagMutability;
 
 use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
-use crate::output::{bytes, columns, count, format_time, or_dash, pairs, render};
+use crate::output::{bytes, columns, count, format_time, or_dash, render};
 use crate::query::with_query;
 
 #[derive(Debug, Subcommand)]
@@ -26,7 +28,7 @@ pub enum Command {
         #[command(flatten)]
         args: RegistryArgs,
     },
-    /// Show one repository
+    /// Show a repository with all rules that apply to it. For a pattern such as '*', list the patterns with immutable tags
     Show(RepositoryArgs),
     /// Create an empty repository. Usually not needed, because a push creates it too
     Create {
@@ -36,18 +38,8 @@ pub enum Command {
         #[arg(long)]
         immutable_tags: bool,
     },
-    /// Make the tags of a repository immutable, or let them move again
-    #[command(group(clap::ArgGroup::new("tags").required(true)))]
-    Update {
-        #[command(flatten)]
-        repository: RepositoryArgs,
-        /// Refuse pushes that would move a tag to another image
-        #[arg(long, group = "tags")]
-        immutable_tags: bool,
-        /// Let pushes move tags
-        #[arg(long, group = "tags")]
-        mutable_tags: bool,
-    },
+    /// Make tags immutable, or let them move again, in a repository or in all that match a pattern
+    Update(update::UpdateArgs),
     /// Keep a copy of each blob in a second region, so that no image is lost with a region
     TwoRegions {
         #[command(flatten)]
@@ -75,13 +67,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let repositories = args.find_repositories(&client, prefix.as_deref(), part)?;
             Ok(render(args.options.output, &repositories, |repositories| table(repositories)))
         }
-        Command::Show(RepositoryArgs { repository: name, args }) => {
-            let mut all = args.repositories(&args.client()?, Some(&name))?.into_iter();
-            let found = all.find(|repository| repository.name == name).ok_or_else(|| {
-                ClientError::refused(format!("there is no repository {name}: `shoal repo list` shows all"))
-            })?;
-            Ok(render(args.options.output, &found, describe))
-        }
+        Command::Show(repository) => show::run(&repository),
         Command::Create { repository: RepositoryArgs { repository: name, args }, immutable_tags } => {
             let tag_mutability =
                 if immutable_tags { TagMutability::Immutable } else { TagMutability::Mutable };
@@ -89,17 +75,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let message = |created: &RepositoryInfo| format!("{} is created\n", created.name);
             args.options.post("repositories", &new, message)
         }
-        Command::Update { repository: RepositoryArgs { repository: name, args }, immutable_tags, .. } => {
-            let (tag_mutability, words) = if immutable_tags {
-                (TagMutability::Immutable, "cannot")
-            } else {
-                (TagMutability::Mutable, "can")
-            };
-            let request = TagMutabilityRequest { registry: args.registry(), name, tag_mutability };
-            let message =
-                |changed: &RepositoryInfo| format!("the tags of {} {words} move from now on\n", changed.name);
-            args.options.post("repositories/tag-mutability", &request, message)
-        }
+        Command::Update(update) => update.run(),
         Command::TwoRegions { repository: RepositoryArgs { repository: name, args }, off, dry_run } => {
             let request = TwoRegionsRequest { registry: args.registry(), name, is_on: !off, dry_run };
             let done: TwoRegions = args.client()?.post_until_done("repositories/two-regions", &request)?;
@@ -178,24 +154,4 @@ fn table(repositories: &[RepositoryInfo]) -> String {
         vec![name.clone(), images(repository), bytes(*size_bytes), or_dash(last_push_ms.map(format_time))]
     };
     columns(&["NAME", "IMAGES", "SIZE", "LAST PUSH"], repositories.iter().map(row))
-}
-
-fn describe(repository: &RepositoryInfo) -> String {
-    let tags = match repository.tag_mutability {
-        TagMutability::Mutable => "can move",
-        TagMutability::Immutable => "cannot move",
-    };
-    let scans = if repository.scans_on_push { "after each push" } else { "on request" };
-    let regions = if repository.in_two_regions { "copies in two" } else { "copies in one" };
-    pairs([
-        ("Name", repository.name.clone()),
-        ("Registry", repository.registry.clone()),
-        ("Images", images(repository)),
-        ("Size", bytes(repository.size_bytes)),
-        ("Created", format_time(repository.created_ms)),
-        ("Last push", or_dash(repository.last_push_ms.map(format_time))),
-        ("Tags", tags.to_owned()),
-        ("Scans", scans.to_owned()),
-        ("Regions", regions.to_owned()),
-    ])
 }

@@ -57,6 +57,11 @@ impl<'a> Delegation<'a> {
             && !delegation::is_limited(&reader, self.actor.caller(), &registry, right, repositories)?)
     }
 
+    /// Whether the caller may change the settings of all repositories of a pattern. False if it is none.
+    pub(crate) fn administers(&self, pattern: &str) -> Result<bool> {
+        pattern.parse().map_or(Ok(false), |pattern| self.may_give(Right::Admin, &pattern))
+    }
+
     /// Returns the account's teams that have leads. Blocks.
     fn teams(&self) -> Result<Vec<GrantPattern>> {
         let reader = self.control.metadata.read_local()?;

@@ -58,7 +58,7 @@ fn set_names_each_field_that_it_drops_and_update_keeps_all_others() {
     let selection =
         json!({"repositories": ["a"], "except_repositories": ["b"], "tags": ["c"], "except_tags": ["d"]});
     let gate = json!({
-        "mode": "warn", "fail": "open", "uses_roles": true,
+        "mode": "warn", "fail": "open", "uses_roles": true, "all_regions": true,
         "scan": {
             "max_age_days": 0, "severity": "LOW", "only_fixed": true, "only_exploited": true, "min_epss": 0.0,
             "unrated": "UNDEFINED",

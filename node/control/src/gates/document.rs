@@ -19,6 +19,7 @@ impl Setting for Gate {
     const MAX_COUNT: usize = MAX_GATES;
     const FIELDS: Fields = &[&[
         field("mode", "/mode"),
+        field("all-regions", "/all_regions"),
         field("scan", "/scan").shown_as(Format::Condition),
         field("severity", "/scan/severity").shown_as(Format::With(|value| severity(value, "any"))),
         field("fixed", "/scan/only_fixed"),

@@ -7,7 +7,6 @@ use macros::boxed;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
 use proto::admin::setting::Difference;
 use proto::ecr::OperationName as Ecr;
-use proto::grant::Right;
 use proto::identity::RegistryId;
 use proto::repository_pattern::RepositoryPattern;
 use proto::settings::DocumentId;
@@ -104,9 +103,7 @@ fn authorize(
     pattern: &str,
 ) -> Result<()> {
     let delegation = Delegation::of(control, actor, &registry.account)?;
-    let is_delegated =
-        pattern.parse().map_or(Ok(false), |pattern| delegation.may_give(Right::Admin, &pattern))?;
-    delegation.require(action, registry, is_delegated)
+    delegation.require(action, registry, delegation.administers(pattern)?)
 }
 
 pub(crate) async fn patterns(

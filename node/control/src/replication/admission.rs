@@ -8,6 +8,7 @@ use cluster_core::plan::problems::DeniedDeletions;
 use cluster_core::record::Job;
 use cluster_core::state;
 use proto::identity::RegistryId;
+use proto::replication::ReplicatedChanges;
 use store::{RegistryError, RegistryResult as Result};
 
 use super::rules::rules;
@@ -61,7 +62,11 @@ pub(crate) fn denied_deletions(
             continue;
         }
         let mut names = Vec::new();
-        for (_, prefix) in rules(reader, from)?.deleting().into_iter().filter(|(other, _)| *other == to) {
+        for (_, prefix) in rules(reader, from)?
+            .getting(ReplicatedChanges::Deletions)
+            .into_iter()
+            .filter(|(other, _)| *other == to)
+        {
             let after = Some(prefix).filter(|prefix| !prefix.is_empty());
             let page = state::repository::repositories(reader, from, after, SAMPLE_SIZE)?;
             names.extend(

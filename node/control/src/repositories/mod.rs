@@ -2,8 +2,10 @@
 
 pub mod catalog_data;
 pub(crate) mod deletion;
+pub mod immutable_tags;
 pub mod quotas;
 pub mod regions;
+pub mod rules;
 pub mod settings;
 pub mod templates;
 pub mod usage;
@@ -28,7 +30,7 @@ use cluster_core::state::repository::NameSearch;
 use cluster_core::state::{self, StateResult};
 use proto::admin::repositories::{
     FreedSpace, NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, RepositoryList,
-    RepositoryListQuery, TagMutabilityRequest,
+    RepositoryListQuery,
 };
 use proto::scanning::{Frequency, ScanRules};
 use proto::settings::Mutability;
@@ -148,18 +150,6 @@ pub async fn create(control: &Control, actor: &Actor, request: NewRepository) ->
     let mutability = Mutability::new(request.tag_mutability, Vec::new()).map_err(Error::invalid)?;
     let settings = RepositorySettings { mutability, ..RepositorySettings::default() };
     create_with_settings(control, actor, &repository, settings).await?;
-    repository_info(&control.metadata.read().await?, &repository)?.ok_or(Error::NoRepository)
-}
-
-#[boxed]
-pub async fn set_tag_mutability(
-    control: &Control,
-    actor: &Actor,
-    request: TagMutabilityRequest,
-) -> Result<RepositoryInfo> {
-    let repository = control.repository(request.registry.as_deref(), &request.name)?;
-    let mutability = Mutability::new(request.tag_mutability, Vec::new()).map_err(Error::invalid)?;
-    settings::set_mutability(control, actor, &repository, mutability).await?;
     repository_info(&control.metadata.read().await?, &repository)?.ok_or(Error::NoRepository)
 }
 

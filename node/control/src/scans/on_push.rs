@@ -16,6 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::access::delegation::Delegation;
 use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::{Control, Error, Result};
 
@@ -117,12 +118,16 @@ pub struct RegistryQuery {
     pub registry: Option<String>,
 }
 
+/// Callers without the permission for the registry see the patterns that they administer.
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: RegistryQuery) -> Result<ScanOnPushPatterns> {
-    let action = Ecr::GetRegistryScanningConfiguration;
-    let registry = control.authorize_registry(actor, query.registry.as_deref(), action)?;
-    let rules = read_rules(control, actor, &registry).await?;
-    let patterns = rules.push_filters().into_iter().map(str::to_owned).collect();
+    let (action, registry) =
+        (Ecr::GetRegistryScanningConfiguration, control.registry_id(query.registry.as_deref())?);
+    let delegation = Delegation::of(control, actor, &registry.account)?;
+    delegation.require(action, &registry, delegation.is_any())?;
+    let (rules, sees_all) = (read_rules(control, actor, &registry).await?, actor.may(action, &registry)?);
+    let shown = rules.push_filters().into_iter().filter(|filter| sees_all || delegation.covers(filter));
+    let patterns = shown.map(str::to_owned).collect();
     Ok(ScanOnPushPatterns { patterns })
 }
 
@@ -138,7 +143,11 @@ pub async fn set(control: &Control, actor: &Actor, request: ScanOnPush) -> Resul
 
 async fn set_pattern(control: &Control, actor: &Actor, request: &ScanOnPush) -> Result<()> {
     let (pattern, action) = (&request.repositories, Ecr::PutRegistryScanningConfiguration);
-    let registry = control.authorize_registry(actor, request.registry.as_deref(), action)?;
+    let registry = control.registry_id(request.registry.as_deref())?;
+    let delegation = Delegation::of(control, actor, &registry.account)?;
+    // A filter without `*` matches a part of any name.
+    let is_delegated = pattern.contains('*') && delegation.administers(pattern)?;
+    delegation.require(action, &registry, is_delegated)?;
     let change = |stored| {
         let mut rules = rules_of(stored)?;
         if request.is_on {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::StateReader;
-use cluster_core::plan::problems::{ScanGate, ScanningFacts};
+use cluster_core::plan::problems::{ScanGate, ScanningFacts, ungated_replicas};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use gates::Gates;
@@ -79,6 +79,10 @@ fn old_signature_gates(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, 
 
 pub(crate) fn scanning_facts(gates: &Gates, reader: &StateReader) -> Result<ScanningFacts, RegistryError> {
     let (updates, data) = (StoredUpdates::read(reader)?, loaded_advisories(gates));
+    let mut replicas = Vec::new();
+    for registry in state::document::registries(reader)? {
+        replicas.extend(ungated_replicas(reader, &registry)?);
+    }
     Ok(ScanningFacts {
         advisories_ms: advisories_time_ms(gates.store())?,
         feeds: data.map(|data| Feed::ALL.into_iter().filter(|feed| data.has_feed(*feed)).collect()),
@@ -86,5 +90,6 @@ pub(crate) fn scanning_facts(gates: &Gates, reader: &StateReader) -> Result<Scan
         failed_sources: updates.map(|(updates, _)| updates.failed_sources()).unwrap_or_default(),
         gates: scan_gates(reader)?,
         old_signature_gates: old_signature_gates(reader)?,
+        ungated_replicas: replicas,
     })
 }

@@ -15,7 +15,7 @@ use control::integrations::{self, IntegrationSettings};
 use control::lifecycle::{self, patterns, policies};
 use control::nodes::support::SupportQuery;
 use control::nodes::{self, join_tokens, layout};
-use control::repositories::{self, quotas, regions, usage};
+use control::repositories::{self, immutable_tags, quotas, regions, rules, usage};
 use control::retention;
 use control::scans::advisories::ImportQuery;
 use control::scans::{self, on_push, sbom, search, vulndb};
@@ -102,7 +102,7 @@ fn with_changes<const N: usize>(routes: Vec<Route>, changes: [[Route; 2]; N]) ->
 }
 
 fn repository_routes() -> Vec<Route> {
-    vec![
+    let routes = vec![
         get(
             "/repositories",
             "List the repositories that the caller may see",
@@ -115,10 +115,11 @@ fn repository_routes() -> Vec<Route> {
             "Keep copies of a repository's blobs in two regions",
             call(regions::set_two_regions, Body),
         ),
-        post(
-            "/repositories/tag-mutability",
-            "Make the tags of a repository mutable or immutable",
-            call(repositories::set_tag_mutability, Body),
+        get("/repositories/rules", "List the rules that apply to a repository", call(rules::list, Query)),
+        get(
+            "/repositories/immutable-tags",
+            "List the patterns that make tags immutable",
+            call(immutable_tags::list, Query),
         ),
         get("/quotas", "List the quotas of a registry or repository", call(quotas::list, Query)),
         post("/quotas", "Set a quota, or restore its default", call(quotas::set, (Query, Body))),
@@ -128,7 +129,21 @@ fn repository_routes() -> Vec<Route> {
             "List changes, or follow them as server-sent events",
             handler(events::list, Content::json::<Events>()).with_query::<EventsQuery>(),
         ),
-    ]
+    ];
+    let changes = [
+        change(
+            "/repositories/tag-mutability",
+            "Make the tags of a repository mutable or immutable",
+            immutable_tags::set_of_repository,
+        ),
+        change("/repositories/immutable-tags", "Make tags immutable by a pattern", immutable_tags::set),
+        change(
+            "/repositories/immutable-tags/remove",
+            "Remove a pattern that makes tags immutable",
+            immutable_tags::remove,
+        ),
+    ];
+    with_changes(routes, changes)
 }
 
 fn image_routes() -> Vec<Route> {

@@ -9,8 +9,7 @@ use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::image_manifests::entries;
-use proto::name::{Reference, Tag};
-use proto::settings::TagMutability;
+use proto::name::Reference;
 use runtime::wall_clock::now_ms;
 
 use super::Outbox;
@@ -173,12 +172,12 @@ impl Outbox {
         if !wrong_size.is_empty() {
             return Ok(Some(ManifestRefusal::SizeMismatch(wrong_size)));
         }
-        let settings = state::repository::repository(reader, repository)?.map(|record| record.settings);
-        let moves_immutable_tag = |tag: &&Tag| {
-            let mode = settings.as_ref().map(|settings| settings.mutability.mode_for(tag));
-            mode == Some(TagMutability::Immutable) && base.is_some_and(|base| base != put.digest)
-        };
-        Ok(put.tags.first().filter(moves_immutable_tag).cloned().map(ManifestRefusal::TagImmutable))
+        if let Some(tag) = put.tags.first().filter(|_| base.is_some_and(|base| base != put.digest))
+            && state::immutability::is_immutable(reader, repository, tag)?
+        {
+            return Ok(Some(ManifestRefusal::TagImmutable(tag.clone())));
+        }
+        Ok(None)
     }
 }
 

@@ -8,26 +8,57 @@ use serde::{Deserialize, Serialize};
 
 use super::entity::{IamEntityKind, IamEntityRef};
 use crate::arn::EntityName;
-use crate::grant::{Grant, GrantPattern, Right};
+use crate::grant::{Grant, GrantPattern, Grantee, Right};
 use crate::identity::AccountId;
 use crate::json_object::refuse_arrays;
 use crate::name::RepositoryName;
 use crate::oidc::workload::{Platform, WorkloadRequest};
 use crate::text::serialize_as_text;
 
-/// Receiver of a right: `alice`, `group/dev`, `role/deploy`, or another account such as `111122223333`.
+/// Receiver of a right: `alice`, `group/dev`, `role/deploy`, another account such as `111122223333`, `all:users` or
+/// `all:anonymous`.
 #[derive(Clone, Debug, PartialEq, Eq, Display)]
 pub enum GrantTarget {
     /// User, group or role in the account of the caller.
     Entity(IamEntityRef),
     /// Another account. Its root decides which of its principals may use the right.
     Account(AccountId),
+    /// All users and roles of the account.
+    #[display("all:users")]
+    AllUsers,
+    /// Everybody, also without a login.
+    #[display("all:anonymous")]
+    Anonymous,
+}
+
+impl GrantTarget {
+    /// Returns the receiver in the policy of a registry of `owner`. `None`: it has a policy of its own.
+    pub fn grantee(&self, owner: &AccountId) -> Option<Grantee> {
+        match self {
+            Self::Entity(_) => None,
+            Self::Account(account) => Some(Grantee::Account(account.clone())),
+            Self::AllUsers => Some(Grantee::UsersOf(owner.clone())),
+            Self::Anonymous => Some(Grantee::Anonymous),
+        }
+    }
+}
+
+impl From<Grantee> for GrantTarget {
+    fn from(grantee: Grantee) -> Self {
+        match grantee {
+            Grantee::Account(account) => Self::Account(account),
+            Grantee::UsersOf(_) => Self::AllUsers,
+            Grantee::Anonymous => Self::Anonymous,
+        }
+    }
 }
 
 serialize_as_text!(GrantTarget);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("permissions are given to a user, group/NAME, role/NAME or an account of 12 digits")]
+#[error(
+    "permissions are given to a user, group/NAME, role/NAME, an account of 12 digits, all:users or all:anonymous"
+)]
 pub struct GrantTargetError;
 
 impl FromStr for GrantTarget {
@@ -36,6 +67,9 @@ impl FromStr for GrantTarget {
     fn from_str(text: &str) -> Result<Self, GrantTargetError> {
         if let Ok(account) = text.parse() {
             return Ok(Self::Account(account));
+        }
+        if let Some(all) = [Self::AllUsers, Self::Anonymous].into_iter().find(|all| all.to_string() == text) {
+            return Ok(all);
         }
         let (kind, name) = match text.split_once('/') {
             Some(("user", name)) => (IamEntityKind::User, name),
@@ -97,6 +131,28 @@ pub struct Grants {
     pub grants: Vec<GrantInfo>,
     /// Whether some were left out.
     pub more: bool,
+    /// Grants to other accounts, `all:users` and `all:anonymous`.
+    #[serde(default)]
+    pub registry_grants: Vec<RegistryGrant>,
+}
+
+impl Grants {
+    /// Returns the grants of both lists, sorted by repositories.
+    pub fn all(&self) -> Vec<(GrantTarget, &Grant)> {
+        let wide = self.registry_grants.iter().map(|info| (info.to.clone(), &info.grant));
+        let named = self.grants.iter().map(|info| (GrantTarget::Entity(info.to.clone()), &info.grant));
+        let mut all: Vec<_> = wide.chain(named).collect();
+        all.sort_by(|(_, a), (_, b)| a.repositories.cmp(&b.repositories));
+        all
+    }
+}
+
+/// Grant in the policy of the account's registry in the default region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RegistryGrant {
+    pub to: GrantTarget,
+    #[serde(flatten)]
+    pub grant: Grant,
 }
 
 /// Right of a robot token on repositories of its user's account.
@@ -155,10 +211,12 @@ mod tests {
             ("group/dev", "group/dev"),
             ("role/deploy", "role/deploy"),
             ("111122223333", "111122223333"),
+            ("all:users", "all:users"),
+            ("all:anonymous", "all:anonymous"),
         ] {
             assert_eq!(text.parse::<GrantTarget>().map(|target| target.to_string()), Ok(shown.to_owned()));
         }
-        for text in ["", "a b", "group/", "arn:aws:iam::111122223333:user/alice"] {
+        for text in ["", "a b", "group/", "all:robots", "arn:aws:iam::111122223333:user/alice"] {
             assert_eq!(text.parse::<GrantTarget>(), Err(GrantTargetError), "{text}");
         }
     }

@@ -23,7 +23,7 @@ impl Context {
     }
 
     /// Replaces all values of the key. `None` removes the key.
-    pub(super) fn set(&mut self, key: ConditionKey, value: Option<String>) {
+    pub(in crate::access) fn set(&mut self, key: ConditionKey, value: Option<String>) {
         match value {
             Some(value) => self.values.insert(key, vec![value]),
             None => self.values.remove(&key),

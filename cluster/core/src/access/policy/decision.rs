@@ -64,6 +64,8 @@ pub enum DenyReason<'p> {
     NotAuthenticated,
     #[display("the role's trust policy does not allow it")]
     NotTrusted,
+    #[display("a pattern makes the tag immutable, and the caller may not change the mutability of tags")]
+    ImmutableTag,
     /// No policy can change this.
     #[display("only the account's root user may do this")]
     NotRoot,

@@ -6,7 +6,6 @@ use proto::cool_down::TagWatch;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::name::{Reference, Tag};
-use proto::settings::TagMutability;
 use proto::upstream::{Upstream, UpstreamImport};
 
 use crate::command::fetched::FetchedManifest;
@@ -157,11 +156,5 @@ pub fn follows_upstream<V: View>(
     let Some(record) = state::tag::tag(view, id, tag)? else { return Ok(true) };
     let is_own = upstream.import.is_some()
         || Source::of_upstream(upstream).owns(&state::image::tag_source(view, id, tag, &record)?);
-    Ok(is_own && !is_immutable(view, id, tag)?)
-}
-
-/// Whether the repository does not let the tag move.
-pub fn is_immutable<V: View>(view: &V, id: &RepositoryId, tag: &Tag) -> StateResult<bool, V> {
-    let record = state::repository::repository(view, id)?;
-    Ok(record.is_some_and(|record| record.settings.mutability.mode_for(tag) == TagMutability::Immutable))
+    Ok(is_own && !state::immutability::is_immutable(view, id, tag)?)
 }

@@ -47,6 +47,7 @@ pub enum ProblemKind {
     RobotExpires,
     PasswordExpires,
     GateWithoutData,
+    ReplicaWithoutGate,
     GatePassesUnrated,
     GatePassesUnsignedJson,
     FailedSource,
@@ -55,7 +56,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 45] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -95,6 +96,7 @@ impl ProblemKind {
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
+        Self::ReplicaWithoutGate,
         Self::GatePassesUnrated,
         Self::GatePassesUnsignedJson,
         Self::FailedSource,
@@ -111,6 +113,7 @@ impl ProblemKind {
             | Self::DeletionsDenied
             | Self::RobotExpires
             | Self::PasswordExpires
+            | Self::ReplicaWithoutGate
             | Self::GatePassesUnrated
             | Self::GatePassesUnsignedJson
             | Self::DifferentReleases => Health::Healthy,
@@ -160,6 +163,7 @@ impl ProblemKind {
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",
+            Self::ReplicaWithoutGate => "replica-without-gate",
             Self::GatePassesUnrated => "gate-passes-unrated",
             Self::GatePassesUnsignedJson => "gate-passes-unsigned-json",
             Self::FailedSource => "failed-source",

@@ -8,6 +8,7 @@ use proto::gate::ScanCondition;
 use proto::identity::RegistryId;
 
 use super::problem::{Problem, ProblemKind};
+use super::replica_gate::UngatedReplica;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Distributions publish advisories every day.
@@ -27,6 +28,7 @@ pub struct ScanningFacts {
     /// Gates in use that ask for signatures and are from before format level 15: their registries, unless it is the
     /// default one, and their patterns. Empty while the cluster has an older level.
     pub old_signature_gates: Vec<(Option<RegistryId>, String)>,
+    pub ungated_replicas: Vec<UngatedReplica>,
 }
 
 /// Source of advisories whose last update failed.
@@ -59,7 +61,14 @@ pub(super) fn scanning_problems(facts: &ScanningFacts, now_ms: u64) -> Vec<Probl
     let unrated = facts.gates.iter().filter_map(gate_passes_unrated).take(MAX_GATES);
     let failed = facts.failed_sources.iter().map(failed_source);
     let unsigned = facts.old_signature_gates.iter().map(gate_passes_unsigned_json).take(MAX_GATES);
-    without_data.chain(unrated).chain(unsigned).chain(failed).chain(old_advisories(facts, now_ms)).collect()
+    let replicas = facts.ungated_replicas.iter().map(UngatedReplica::problem).take(MAX_GATES);
+    without_data
+        .chain(replicas)
+        .chain(unrated)
+        .chain(unsigned)
+        .chain(failed)
+        .chain(old_advisories(facts, now_ms))
+        .collect()
 }
 
 /// Returns the option that a command needs for a registry other than the default one.

@@ -8,7 +8,6 @@ use proto::digest::Digest;
 use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
 use proto::prefetch::ImageSelector;
-use proto::settings::TagMutability;
 
 use super::last_use::last_pull_ms;
 use super::lease::is_leased;
@@ -20,8 +19,9 @@ use super::whole::deleted_with;
 use crate::command::removal::{KeepSettings, Removal};
 use crate::key::RepositoryId;
 use crate::record::{Cause, Source};
+use crate::state::immutability::Immutability;
 use crate::state::records::{StateResult, log_time};
-use crate::state::{repository, tag};
+use crate::state::tag;
 use crate::view::View;
 
 #[derive(Clone, Debug, PartialEq, Eq, Display)]
@@ -192,10 +192,15 @@ fn of_tags<V: View>(
             }
         }
     }
-    if let Some(record) = repository::repository(view, id)? {
-        let is_immutable =
-            |name: &&Tag| record.settings.mutability.mode_for(name) == TagMutability::Immutable;
-        reasons.extend(own().find(is_immutable).cloned().map(KeepReason::ImmutableTag));
+    // The patterns are not read where the table would ignore the result.
+    if own().next().is_some_and(|name| KeepReason::ImmutableTag(name.clone()).holds_against(threat.cause)) {
+        let immutability = Immutability::read(view, id)?;
+        for name in own() {
+            if immutability.has(name)? {
+                reasons.push(KeepReason::ImmutableTag(name.clone()));
+                break;
+            }
+        }
     }
     let rules = threat.settings.prefetch.iter().filter(|images| images.matches(digest, own()));
     reasons.extend(rules.cloned().map(KeepReason::Prefetched));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proto::digest::Digest;
 use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
-use proto::settings::{Quota, TagMutability};
+use proto::settings::Quota;
 
 use super::super::manifest::{self, manifest};
 use super::super::records::{ApplyContext, StateResult, write};
@@ -21,6 +21,7 @@ use crate::format_level;
 use crate::key;
 use crate::record::{ImageState, ManifestRecord, ReferrerRecord, StorageClass, TagRecord};
 use crate::record::{Source, TagOrigin};
+use crate::state::immutability::is_immutable;
 use crate::view::{View, ViewMut};
 
 pub(in crate::state) fn push<V: ViewMut>(
@@ -277,12 +278,9 @@ fn check_push<V: View>(
 
 /// Returns the first tag that points to another manifest and may not be moved.
 fn immutable_tag<V: View>(view: &V, put: &PutManifest, replaces_list: bool) -> StateResult<Option<Tag>, V> {
-    let Some(record) = repository::repository(view, &put.repository)? else {
-        return Ok(None);
-    };
     for name in put.tags.iter().filter(|name| !replaces_list || is_own_tag(name, &put.digest)) {
-        if record.settings.mutability.mode_for(name) == TagMutability::Immutable
-            && tag::tag(view, &put.repository, name)?.is_some_and(|stored| stored.digest != put.digest)
+        if tag::tag(view, &put.repository, name)?.is_some_and(|stored| stored.digest != put.digest)
+            && is_immutable(view, &put.repository, name)?
         {
             return Ok(Some(name.clone()));
         }

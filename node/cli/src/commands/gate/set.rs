@@ -73,6 +73,9 @@ pub struct SetArgs {
     /// Allow images that could not be scanned
     #[arg(long)]
     fail_open: bool,
+    /// Cover these repositories in all regions of the account [default: only the region of the registry]
+    #[arg(long)]
+    all_regions: bool,
     #[command(flatten)]
     change: ChangeArgs,
     #[command(flatten)]
@@ -163,6 +166,7 @@ impl SetArgs {
             signatures: Some(self.signature_condition()?)
                 .filter(|condition| condition.names().next().is_some()),
             exceptions: Vec::new(),
+            all_regions: self.all_regions,
             uses_roles: false,
         };
         self.send(
@@ -174,6 +178,7 @@ impl SetArgs {
     pub(super) fn update(&self, unset: UnsetArgs) -> Result<String, ClientError> {
         let mut options = json!({
             "mode": self.mode,
+            "all_regions": self.all_regions,
             "fail": self.fail_open.then_some(FailMode::Open),
             "scan": self.scan_condition(),
             "signatures": self.signature_condition()?,

@@ -24,10 +24,10 @@ pub(super) fn show(check: &GateCheck) -> String {
 }
 
 pub(super) fn list(gates: &Gates) -> String {
-    let row = |GateInfo { pattern, gate, unrated, .. }: &GateInfo| {
-        vec![pattern.clone(), api_name(gate.mode), conditions(gate, *unrated).join(", ")]
+    let row = |GateInfo { pattern, gate, unrated, regions, .. }: &GateInfo| {
+        vec![pattern.clone(), api_name(gate.mode), regions.to_string(), conditions(gate, *unrated).join(", ")]
     };
-    let table = columns(&["PATTERN", "MODE", "REQUIRES"], gates.gates.iter().map(row));
+    let table = columns(&["PATTERN", "MODE", "REGIONS", "REQUIRES"], gates.gates.iter().map(row));
     let exceptions = gates.gates.iter().flat_map(|GateInfo { pattern, gate, .. }| {
         gate.exceptions.iter().map(move |Exception { target, until, owner, reason }| {
             vec![pattern.clone(), target.to_string(), until.to_string(), owner.clone(), reason.clone()]

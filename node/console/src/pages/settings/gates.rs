@@ -49,6 +49,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                 field("open", "Let images without a scan pass")
                     .input(Input::Checkbox)
                     .argument("--fail-open"),
+                field("regions", "In all regions").input(Input::Checkbox).argument("--all-regions"),
                 field("key", "Require a signature of this public key")
                     .input(Input::Area)
                     .argument("--key cosign.pub")
@@ -120,7 +121,7 @@ fn exception_row(pattern: &str, exception: &Exception, today: Day) -> Row {
 }
 
 /// Returns the link to the form with the values of a gate, except its keys.
-fn replacement(GateInfo { pattern, gate, .. }: &GateInfo) -> Action {
+fn replacement(GateInfo { pattern, gate, regions, .. }: &GateInfo) -> Action {
     let (scan, checked) = (gate.scan.unwrap_or_default(), |is_on| if is_on { "on" } else { "" });
     let mode = match gate.mode {
         GateMode::Enforce => "enforce",
@@ -137,6 +138,7 @@ fn replacement(GateInfo { pattern, gate, .. }: &GateInfo) -> Action {
         ("fixed", checked(scan.only_fixed)),
         ("exploited", checked(scan.only_exploited)),
         ("open", checked(gate.fail == FailMode::Open)),
+        ("regions", checked(regions.all_regions)),
     ];
     action("Replace", "set", &values)
 }
@@ -150,7 +152,12 @@ pub fn listing(gates: &[GateInfo], now_ms: u64) -> Listing {
             GateMode::Off => Cell::badge("", "off"),
         };
         Row {
-            cells: vec![Cell::code(&info.pattern), mode, Cell::lines(conditions(&info.gate, info.unrated))],
+            cells: vec![
+                Cell::code(&info.pattern),
+                mode,
+                Cell::lines(conditions(&info.gate, info.unrated)),
+                Cell::text(&info.regions.to_string()),
+            ],
             actions: vec![
                 replacement(info),
                 action("Add exception", "except", &pattern),
@@ -168,7 +175,7 @@ pub fn listing(gates: &[GateInfo], now_ms: u64) -> Listing {
     let tables = vec![
         Table {
             title: "",
-            columns: &["Repositories", "Mode", "Conditions"],
+            columns: &["Repositories", "Mode", "Conditions", "Regions"],
             rows,
             empty: "There are no gates: every image can be pulled.",
         },

@@ -1,7 +1,7 @@
 //! Grants on repositories.
 
-use proto::admin::iam::{GrantInfo, Grants, IamEntityKind};
-use proto::grant::Right;
+use proto::admin::iam::{GrantTarget, Grants, IamEntityKind};
+use proto::grant::{Grant, Right};
 
 use super::form::{DELETION, Field, Form, Input, OFFERED, field, hidden};
 use super::table::{Cell, Row, Table, action};
@@ -26,7 +26,10 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             title: "Add member",
             command: "shoal grant",
             fields: &[
-                field("who", "Who").required().example("alice").hint("A user, group/NAME or role/NAME."),
+                field("who", "Who")
+                    .required()
+                    .example("alice")
+                    .hint("A user, group/NAME, role/NAME, all:users or all:anonymous."),
                 PERMISSION,
                 REPOSITORIES,
             ],
@@ -52,23 +55,27 @@ fn permission_badge(right: Right) -> Cell {
 }
 
 pub fn listing(all: &Grants) -> Listing {
-    let row = |GrantInfo { to, grant }: &GrantInfo| {
+    let row = |(to, grant): (GrantTarget, &Grant)| {
         let (who, permission) = (to.to_string(), grant.right.to_string());
         let values = [
             ("who", who.as_str()),
             ("permission", &permission),
             ("repositories", grant.repositories.as_str()),
         ];
+        let member = match &to {
+            GrantTarget::Entity(to) => {
+                Cell::marked(&to.name, &[(to.kind != IamEntityKind::User, "", &to.kind.to_string())])
+            }
+            GrantTarget::Account(_) => Cell::marked(&who, &[(true, "", "account")]),
+            GrantTarget::AllUsers | GrantTarget::Anonymous => Cell::text(&who),
+        };
         Row {
-            cells: vec![
-                Cell::marked(&to.name, &[(to.kind != IamEntityKind::User, "", &to.kind.to_string())]),
-                permission_badge(grant.right),
-                Cell::code(grant.repositories.as_str()),
-            ],
+            cells: vec![member, permission_badge(grant.right), Cell::code(grant.repositories.as_str())],
             actions: vec![action("Remove", "remove", &values)],
         }
     };
-    let (columns, rows) = (&["Member", "Permission", "Repositories"], all.grants.iter().map(row).collect());
+    let (columns, rows) =
+        (&["Member", "Permission", "Repositories"], all.all().into_iter().map(row).collect());
     let table = Table { title: "", columns, rows, empty: "Nobody has a grant yet." };
     let notes = all.more.then(|| "Only the first 10,000 grants are listed.".to_owned());
     Listing { notes: notes.into_iter().collect(), ..Listing::new("shoal grants", vec![table]) }

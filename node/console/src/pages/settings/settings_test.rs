@@ -74,7 +74,11 @@ fn a_long_list_is_filtered_and_divided_into_pages() {
         },
     };
     let page = |text: &str, start| {
-        let listing = members::listing(&Grants { grants: (0..120).map(grant).collect(), more: false });
+        let listing = members::listing(&Grants {
+            grants: (0..120).map(grant).collect(),
+            more: false,
+            registry_grants: Vec::new(),
+        });
         let query = ListQuery { text: text.to_owned(), start, ..ListQuery::default() };
         ListPage::new(settings(Topic::Members), listing, query).render().expect("a page")
     };

@@ -34,7 +34,7 @@ pub(crate) async fn create_user(
     control.change_principal(PrincipalCommand::CreateUser(command)).await
 }
 
-/// Whether a user or group has exactly this grant on repositories of its own account.
+/// Whether the receiver has exactly this grant on repositories of its own account.
 pub(crate) fn has_grant(
     control: &Control,
     actor: &Actor,
@@ -42,10 +42,17 @@ pub(crate) fn has_grant(
     request: &GrantRequest,
 ) -> Result<bool> {
     let iam = IamRequest { control, actor: actor.clone(), account: account.clone() };
-    let GrantTarget::Entity(principal) = &request.to else { return Ok(false) };
-    let Ok(entity) = iam.entity(kind_of(principal.kind), &principal.name) else { return Ok(false) };
     let grant =
         Grant { right: request.right, repositories: request.repositories.clone(), owner: account.clone() };
+    let GrantTarget::Entity(principal) = &request.to else {
+        let (grants, _) =
+            super::grant::visible_grants(control, actor, &control.metadata.read_local()?, account)?;
+        return Ok(grants
+            .registry_grants
+            .iter()
+            .any(|given| (&given.to, &given.grant) == (&request.to, &grant)));
+    };
+    let Ok(entity) = iam.entity(kind_of(principal.kind), &principal.name) else { return Ok(false) };
     let policies = policy::policies(&control.metadata.read_local()?, &entity)?;
     Ok(policies.iter().any(|(_, text)| Grant::all_in(text, None).contains(&grant)))
 }

@@ -3,25 +3,35 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use auth::actor::Actor;
+use cluster::StateReader;
 use cluster::documents::Replacing;
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
 
-use cluster_core::record::{Entity, EntityKind};
+use cluster_core::record::{Entity, EntityKind, RegistryDocument};
+use cluster_core::state::document::document;
 use cluster_core::state::principal::{account, policy, user};
-use proto::admin::iam::{GrantInfo, GrantRequest, GrantTarget, Grants, IamEntityKind, IamEntityRef};
+use proto::admin::iam::{
+    GrantInfo, GrantRequest, GrantTarget, Grants, IamEntityKind, IamEntityRef, RegistryGrant,
+};
+use proto::admin::setting::{Difference, FieldChange};
 use proto::arn::EntityName;
 use proto::credential::PolicyName;
-use proto::grant::{GRANTS_POLICY, Grant, Right};
+use proto::ecr::OperationName as Ecr;
+use proto::grant::{GRANTS_POLICY, Grant, Grantee, Right};
 use proto::identity::{AccountId, RegistryId};
+use proto::policy::MAX_POLICY;
 use proto::settings::DocumentId;
 
 use super::{Error, IamRequest, IamResponse, action_name, kind_of, named, respond, respond_done};
-use crate::Result;
+use crate::access::delegation::Delegation;
 use crate::access::resource_policies::RegistryPolicy;
 use crate::documents::{failed, retry};
 use crate::error::UNEXPECTED_RESPONSE;
+use crate::{Control, Result, all_regions};
 
+const LIST_ACTION: &str = "iam:GetAccountAuthorizationDetails";
 /// Maximum number of grants in a list.
 const MAX_LISTED: usize = 10_000;
 /// Maximum attempts to change a policy that other requests change too. In each round, one of the requests succeeds.
@@ -36,15 +46,15 @@ pub(super) enum Change {
 pub(super) async fn change(iam: &IamRequest<'_>, request: GrantRequest, change: Change) -> IamResponse {
     let GrantRequest { to, right, repositories, owner } = request;
     let grant = Grant { right, repositories, owner: owner.unwrap_or_else(|| iam.account.clone()) };
-    match to {
-        GrantTarget::Entity(principal) => {
-            let entity = authorize(iam, &principal, &grant, change)?;
+    match (&to, to.grantee(&iam.account)) {
+        (GrantTarget::Entity(principal), _) => {
+            let entity = authorize(iam, principal, &grant, change)?;
             change_entity_policy(iam, &entity, &grant, change).await
         }
-        GrantTarget::Account(_) if grant.owner != iam.account => {
-            Err(Error::invalid("an account can grant permissions only on its own repositories"))
+        (_, Some(grantee)) if grant.owner == iam.account => {
+            change_registry_policy(iam, &grantee, &grant, change).await
         }
-        GrantTarget::Account(account) => change_registry_policy(iam, &account, &grant, change).await,
+        _ => Err(Error::invalid("an account can grant permissions only on its own repositories")),
     }
 }
 
@@ -53,7 +63,7 @@ pub(super) async fn change(iam: &IamRequest<'_>, request: GrantRequest, change: 
 fn changed_policy(
     previous: Option<&str>,
     grant: &Grant,
-    grantee: Option<&AccountId>,
+    grantee: Option<&Grantee>,
     change: Change,
 ) -> Result<Option<String>> {
     let has_grant = previous.is_some_and(|text| Grant::all_in(text, grantee).contains(grant));
@@ -67,17 +77,12 @@ fn changed_policy(
 
 /// Returns the response for a policy that needs no change. Revoking a missing grant is an error, except after the first
 /// attempt: then another request has revoked it meanwhile.
-fn unchanged(
-    attempt: usize,
-    change: Change,
-    policy: Option<&str>,
-    grantee: Option<&AccountId>,
-) -> IamResponse {
+fn unchanged(attempt: usize, change: Change, policy: Option<&str>, grantee: Option<&Grantee>) -> IamResponse {
     if attempt == 0 && change == Change::Revoke { Err(not_granted(policy, grantee)) } else { respond_done() }
 }
 
 /// Builds the error of a missing grant, with the grants that could be revoked instead.
-fn not_granted(policy: Option<&str>, grantee: Option<&AccountId>) -> Error {
+fn not_granted(policy: Option<&str>, grantee: Option<&Grantee>) -> Error {
     let grants: Vec<String> = policy
         .into_iter()
         .flat_map(|text| Grant::all_in(text, grantee))
@@ -145,30 +150,54 @@ fn reason_it_is_her_own(iam: &IamRequest<'_>, to: &Entity, grant: &Grant) -> Res
 
 /// Lists all grants to a caller that may read all policies, and else those on the repositories that it administers.
 pub(super) async fn list(iam: &IamRequest<'_>) -> IamResponse {
-    let (action, account) =
-        (named("iam:GetAccountAuthorizationDetails")?, Resource::Account(iam.account.clone()));
-    let (delegation, sees_all) = (iam.delegation()?, iam.actor.may(action.clone(), account.clone())?);
+    let (action, account) = (named(LIST_ACTION)?, Resource::Account(iam.account.clone()));
+    let delegation = iam.delegation()?;
     delegation.require(action, account, delegation.is_any())?;
-    let reader = iam.control.read().await?;
+    respond(&visible_grants(iam.control, &iam.actor, &iam.control.read().await?, &iam.account)?.0)
+}
+
+/// Returns the grants that the caller may see, and whether those are all. Grants to all are no secret within the account.
+pub(crate) fn visible_grants(
+    control: &Control,
+    actor: &Actor,
+    reader: &StateReader,
+    account: &AccountId,
+) -> Result<(Grants, bool)> {
+    let sees_all = actor.may(named(LIST_ACTION)?, Resource::Account(account.clone()))?;
+    let delegation = Delegation::of(control, actor, account)?;
+    let is_shown = |grant: &Grant| sees_all || delegation.covers_grant(grant);
     let mut grants = Vec::new();
-    for (entity, text) in
-        tokio::task::block_in_place(|| policy::policies_named(&reader, &iam.account, GRANTS_POLICY))?
-    {
-        let kind = match entity.kind {
-            EntityKind::User => IamEntityKind::User,
-            EntityKind::Group => IamEntityKind::Group,
-            EntityKind::Role => IamEntityKind::Role,
-        };
-        let shown =
-            Grant::all_in(&text, None).into_iter().filter(|grant| sees_all || delegation.covers_grant(grant));
-        grants.extend(
-            shown.map(|grant| GrantInfo { to: IamEntityRef { kind, name: entity.name.to_string() }, grant }),
-        );
+    if sees_all || delegation.is_any() {
+        for (entity, text) in
+            tokio::task::block_in_place(|| policy::policies_named(reader, account, GRANTS_POLICY))?
+        {
+            let kind = match entity.kind {
+                EntityKind::User => IamEntityKind::User,
+                EntityKind::Group => IamEntityKind::Group,
+                EntityKind::Role => IamEntityKind::Role,
+            };
+            let info = |grant| GrantInfo { to: IamEntityRef { kind, name: entity.name.to_string() }, grant };
+            grants.extend(Grant::all_in(&text, None).into_iter().filter(is_shown).map(info));
+        }
     }
     grants.sort_by(|a, b| a.grant.repositories.cmp(&b.grant.repositories));
     let more = grants.len() > MAX_LISTED;
     grants.truncate(MAX_LISTED);
-    respond(&Grants { grants, more })
+
+    let policy =
+        document(reader, &home(control, account), RegistryDocument::Policy, &DocumentId::singleton())?;
+    let (text, mut registry_grants) = (policy.map(|policy| policy.text).unwrap_or_default(), Vec::new());
+    for to in Grantee::all_in(&text, account) {
+        let is_known = !matches!(to, Grantee::Account(_)) && actor.caller().account() == Some(account);
+        let shown = Grant::all_in(&text, Some(&to)).into_iter().filter(|grant| is_known || is_shown(grant));
+        registry_grants.extend(shown.map(|grant| RegistryGrant { to: to.clone().into(), grant }));
+    }
+    Ok((Grants { grants, more, registry_grants }, sees_all))
+}
+
+/// Returns the registry whose policy has the grants to other accounts and to all.
+fn home(control: &Control, account: &AccountId) -> RegistryId {
+    RegistryId { account: account.clone(), region: control.default_registry().region.clone() }
 }
 
 pub(super) async fn change_entity_policy(
@@ -208,19 +237,26 @@ async fn read(iam: &IamRequest<'_>, entity: &Entity, name: &PolicyName) -> Resul
     Ok(policy::policy(&reader, entity, name)?)
 }
 
-/// Changes a grant to another account, which is a statement in the registry's policy.
+/// Changes a grant to another account or to all, which is a statement in the registry's policy.
 async fn change_registry_policy(
     iam: &IamRequest<'_>,
-    account: &AccountId,
+    to: &Grantee,
     grant: &Grant,
     change: Change,
 ) -> IamResponse {
-    let region = iam.control.default_registry().region.clone();
-    let registry = RegistryId { account: iam.account.clone(), region };
-    let action = if change == Change::Grant { "ecr:PutRegistryPolicy" } else { "ecr:DeleteRegistryPolicy" };
-    iam.check_permission(action, Resource::Registry(registry.clone()))?;
-    if account::account(&iam.control.metadata.read().await?, account)?.is_none() {
-        return Err(Error::NotFound("there is no such account"));
+    let registry = home(iam.control, &iam.account);
+    let action = if change == Change::Grant { Ecr::PutRegistryPolicy } else { Ecr::DeleteRegistryPolicy };
+    if let Grantee::Account(account) = to {
+        iam.actor.require(action, &registry)?;
+        if account::account(&iam.control.metadata.read().await?, account)?.is_none() {
+            return Err(Error::NotFound("there is no such account"));
+        }
+    } else if grant.right == Right::Pull {
+        let is_delegated = is_delegated(iam, grant)?;
+        iam.delegation()?.require(action, &registry, is_delegated)?;
+        all_regions::authorize(iam.control, &iam.actor, (action, is_delegated), &registry).await?;
+    } else {
+        return Err(Error::Invalid(format!("{to} can only get pull: give {} to a group", grant.right)));
     }
     let (documents, id) = (iam.control.metadata.documents(&registry), DocumentId::singleton());
     let attempts = AtomicUsize::new(0);
@@ -228,21 +264,55 @@ async fn change_registry_policy(
         let previous = documents.record::<RegistryPolicy>(&id).await?;
         let (before, attempt) =
             (previous.as_ref().map(|record| &*record.text), attempts.fetch_add(1, Relaxed));
-        let Some(text) = changed_policy(before, grant, Some(account), change)? else {
-            return unchanged(attempt, change, before, Some(account));
+        let Some(text) = changed_policy(before, grant, Some(to), change)? else {
+            return unchanged(attempt, change, before, Some(to));
         };
+        let text = within_limit(text)?;
         iam.control.refuse_on_edge()?;
         // Storing an empty text deletes the policy.
         let stored = documents.store(&id, &RegistryPolicy(text), Replacing::AsRead(previous.as_ref())).await;
         stored.map_err(|error| failed::<RegistryPolicy>(&id, error))?;
+        let line = Some(format!("{grant} for {to}"));
+        let (before, after) = if change == Change::Grant { (None, line) } else { (line, None) };
+        let changes = vec![FieldChange { field: "grant".to_owned(), before, after }];
+        iam.actor.record_change(
+            &format!("registry policy in {registry}"),
+            &Difference { changes, ..Difference::default() },
+        );
         respond_done()
     })
     .await
 }
 
+/// Returns the policy of a registry, without its spaces if it is too long with them. A longer one would deny everything.
+fn within_limit(text: String) -> Result<String> {
+    let fits = |text: &String| text.chars().count() <= MAX_POLICY;
+    if fits(&text) {
+        return Ok(text);
+    }
+    text.parse::<serde_json::Value>().ok().map(|policy| policy.to_string()).filter(fits).ok_or_else(|| {
+        Error::Conflict(format!(
+            "the registry's policy would have more than {MAX_POLICY} characters: replace some grants by a wider pattern"
+        ))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn grants_never_make_a_policy_too_long_to_read() {
+        let mut policy = None;
+        let count = (0..1000).take_while(|number| {
+            let repositories = format!("team-{number}/*").parse().unwrap();
+            let grant = Grant { right: Right::Pull, repositories, owner: "000000000000".parse().unwrap() };
+            let text = within_limit(grant.add_to(policy.as_deref(), Some(&Grantee::Anonymous)).unwrap());
+            text.map(|text| policy = Some(text)).is_ok()
+        });
+        assert!((180..1000).contains(&count.count()));
+        assert!(policy.unwrap().len() <= MAX_POLICY);
+    }
 
     #[test]
     fn a_revoke_succeeds_if_another_request_has_revoked_the_same_right_meanwhile() {

@@ -4,7 +4,7 @@
 mod administrator;
 pub(crate) mod adoption;
 mod entity;
-mod grant;
+pub(crate) mod grant;
 mod key;
 mod policy;
 mod robot;

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use outgoing::source::harbor::{CveAllowlist, Member, Project, Retention, Rule};
-use proto::admin::iam::GrantRequest;
+use outgoing::source::harbor::{CveAllowlist, Member, Project, Retention, Rule, Selector};
+use proto::admin::iam::{GrantRequest, GrantTarget};
 use proto::day::Day;
 use proto::finding::Severity;
 use proto::gate::{MAX_EXCEPTIONS, MAX_TEXT};
 use proto::grant::Right;
 use proto::import::Import;
-use proto::settings::{Mutability, TagMutability};
+use proto::settings::{Mutability, TagFilter, TagMutability};
 
 use super::retention::{harbor_rules_for, harbor_tags, of_harbor};
-use super::setting::{AllowedFindings, Setting, Translation};
+use super::setting::{AllowedFindings, Setting, Translation, misses_later};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// End of the year 9999. An exception of a gate needs a last day.
@@ -49,21 +49,9 @@ pub(super) fn translate(
     now_ms: u64,
     translation: &mut Translation,
 ) {
-    let ProjectSettings { project, members, retention, immutability, allowlist, proxied } = settings;
-    let (prefix, pattern) =
-        (format!("{}/", project.name), import.with_prefix(&format!("{}/*", project.name)));
-    for name in repositories {
-        let Some(within) = name.strip_prefix(&prefix) else { continue };
-        let local = import.with_prefix(name);
-        match mutability(immutability, within) {
-            Ok(Some(mutability)) => translation.add(&local, Setting::Mutability(mutability)),
-            Ok(None) => {}
-            Err(reason) => translation.skip(&local, format!("tags stay mutable, because {reason}")),
-        }
-        if let Some(retention) = retention {
-            translation.add_retention(&local, of_harbor(retention, immutability, within));
-        }
-    }
+    let ProjectSettings { project, members, allowlist, proxied, .. } = settings;
+    let pattern = import.with_prefix(&format!("{}/*", project.name));
+    translate_rules(settings, repositories, import, translation);
     if let Some((url, has_login)) = proxied {
         let cache = import.with_prefix(&project.name);
         if *has_login {
@@ -85,7 +73,7 @@ pub(super) fn translate(
             .skip(&pattern, "its CVE allowlist needs a gate, and Harbor refuses no vulnerable images there");
     }
     if is_on("auto_scan") {
-        translation.skip(&pattern, "Harbor scans each pushed image: use `shoal scan on-push`");
+        translation.add(&pattern, Setting::ScanOnPush);
     }
     for name in project.metadata.iter().flat_map(|settings| settings.keys()) {
         let is_off = matches!(project.setting(name), Some("" | "false" | "-1" | "0"));
@@ -97,17 +85,23 @@ pub(super) fn translate(
         translation
             .skip(&pattern, format!("the maintainer {:?} may push here, but not delete", member.entity_name));
     }
-    if is_on("enable_content_trust") || is_on("enable_content_trust_cosign") {
+    let needs_signatures = is_on("enable_content_trust") || is_on("enable_content_trust_cosign");
+    if needs_signatures {
         translation.skip(
             &pattern,
             "Harbor requires a signature of any key, and a gate needs yours: use `shoal gate set` with --key",
         );
     }
-    if is_on("public") {
-        translation.skip(
+    match pattern.parse().ok().filter(|_| is_on("public")) {
+        None => {}
+        Some(_) if needs_signatures => translation.skip(
             &pattern,
-            "the project is public, but here only members may pull: see anonymous pulls in docs/access.md",
-        );
+            "the project is public only for signed images: set that gate, then use `shoal grant all:anonymous pull`",
+        ),
+        Some(repositories) => {
+            let grant = GrantRequest { to: GrantTarget::Anonymous, right: Right::Pull, repositories, owner: None };
+            translation.add(&pattern, Setting::Grant(grant));
+        }
     }
     for member in members {
         match grant(member, &pattern) {
@@ -118,6 +112,69 @@ pub(super) fn translate(
             ),
         }
     }
+}
+
+/// Translates immutable tags and retention. Rules for the whole project become patterns. The others are set for each of
+/// today's repositories.
+fn translate_rules(
+    settings: &ProjectSettings,
+    repositories: &[String],
+    import: &Import,
+    translation: &mut Translation,
+) {
+    let ProjectSettings { project, retention, immutability, .. } = settings;
+    let prefix = format!("{}/", project.name);
+    let pattern = import.with_prefix(&format!("{prefix}*"));
+    let enabled = immutability.iter().filter(|rule| !rule.disabled).cloned();
+    let (wide, narrow): (Vec<Rule>, Vec<Rule>) = enabled.partition(is_project_wide);
+    let mut filters = BTreeSet::new();
+    for rule in &wide {
+        match harbor_tags(rule).and_then(|(tags, _)| tag_filters(&tags)) {
+            Ok(tags) => filters.extend(tags),
+            Err(reason) => translation.skip(&pattern, format!("tags stay mutable, because {reason}")),
+        }
+    }
+    if !filters.is_empty() {
+        let is_for_all = filters.iter().any(|filter| filter.as_str() == "*");
+        translation
+            .add(&pattern, Setting::ImmutablePattern(filters.into_iter().filter(|_| !is_for_all).collect()));
+    }
+    if !narrow.is_empty() {
+        translation.skip(&pattern, misses_later("a rule for immutable tags", "shoal repo update"));
+    }
+    for name in repositories {
+        let Some(within) = name.strip_prefix(&prefix) else { continue };
+        let local = import.with_prefix(name);
+        match mutability(&narrow, within) {
+            Ok(Some(mutability)) => translation.add(&local, Setting::Mutability(mutability)),
+            Ok(None) => {}
+            Err(reason) => translation.skip(&local, format!("tags stay mutable, because {reason}")),
+        }
+        if let Some(retention) = retention {
+            translation.add_retention(&local, of_harbor(retention, immutability, within));
+        }
+    }
+    let Some(retention) = retention else { return };
+    let rules = Vec::from_iter(retention.rules.iter().flatten().filter(|rule| !rule.disabled));
+    if narrow.is_empty() && rules.iter().all(|rule| is_project_wide(rule)) {
+        // Every name gives the same policy.
+        translation.add_retention(&pattern, of_harbor(retention, immutability, "any"));
+    } else if !rules.is_empty() {
+        translation.skip(&pattern, misses_later("retention", "shoal lifecycle set"));
+    }
+}
+
+fn is_project_wide(rule: &Rule) -> bool {
+    rule.scope_selectors.values().flatten().all(|Selector { kind, decoration, pattern, .. }| {
+        matches!(
+            (kind.as_str(), decoration.as_str(), pattern.as_str()),
+            ("doublestar", "repoMatches", "" | "**" | "{**}")
+        )
+    })
+}
+
+fn tag_filters(patterns: &[String]) -> Result<Vec<TagFilter>, String> {
+    patterns.iter().map(|pattern| pattern.parse::<TagFilter>().map_err(|error| error.to_string())).collect()
 }
 
 /// Translates a CVE allowlist. Calls `skip` with each reason for which entries are left out.
@@ -169,10 +226,7 @@ fn mutability(rules: &[Rule], repository: &str) -> Result<Option<Mutability>, St
         patterns if patterns.iter().any(|pattern| pattern == "*") => {
             Mutability::new(TagMutability::Immutable, Vec::new())
         }
-        patterns => {
-            let filters = patterns.iter().map(|pattern| pattern.parse()).collect::<Result<_, _>>();
-            filters.and_then(|filters| Mutability::new(TagMutability::Mutable, filters))
-        }
+        patterns => Mutability::new(TagMutability::Mutable, tag_filters(patterns)?),
     };
     mutability.map(Some).map_err(|error| error.to_string())
 }

@@ -11,12 +11,16 @@ mod retention;
 mod setting;
 mod store;
 
+use std::collections::BTreeSet;
+
 use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::state;
 use cluster_core::state::principal::{role, user};
+use cluster_core::state::repository::NameSearch;
 use gates::scan::advisory_store::advisories;
 use outgoing::source::harbor::{Project, Robot};
+use proto::admin::iam::GrantTarget;
 use proto::admin::imports::{PolicyImport, PolicyReport, Remark, Translated};
 use proto::arn::PrincipalArn;
 use proto::import::SourceKind;
@@ -169,6 +173,12 @@ async fn read_source(
         }
         SourceKind::Oci | SourceKind::Zot => {}
     }
+    let has_retention =
+        translation.settings.iter().any(|(_, setting)| matches!(setting, Setting::Lifecycle(_)));
+    // In ECR, a later repository has no policy either.
+    if has_retention && client.kind() != SourceKind::Ecr {
+        translation.skip("retention", setting::misses_later("it", "shoal lifecycle set"));
+    }
     Ok(Vec::new())
 }
 
@@ -198,7 +208,39 @@ async fn read_harbor(
         let found = read_project(source, project, translation).await?;
         harbor::translate(&found, names, settings, source.upstreams.store().clock().now_ms(), translation);
     }
+    keep_own_repositories_private(source, names, translation)?;
     Ok(robots)
+}
+
+/// Leaves out the public access to a pattern that also has a repository which the source lacks.
+fn keep_own_repositories_private(
+    source: &Source<'_>,
+    names: &[String],
+    translation: &mut Translation,
+) -> ImportResult<()> {
+    let reader = source.upstreams.store().metadata().read_local()?;
+    let imported: BTreeSet<String> = names.iter().map(|name| source.settings.with_prefix(name)).collect();
+    for (item, setting) in std::mem::take(&mut translation.settings) {
+        let mut own = None;
+        if matches!(&setting, Setting::Grant(grant) if grant.to == GrantTarget::Anonymous) {
+            let search = NameSearch {
+                prefix: item.trim_end_matches('*'),
+                substring: "",
+                after: None,
+                limit: imported.len() + 1,
+            };
+            let (here, _) = state::repository::search(&reader, &source.registry_id, search, || false)?;
+            own = here.into_iter().find(|name| !imported.contains(name.as_str()));
+        }
+        match own {
+            None => translation.add(item, setting),
+            Some(own) => translation.skip(
+                item,
+                format!("the project is public, but {own} is not from there: `shoal grant all:anonymous pull` would open it too"),
+            ),
+        }
+    }
+    Ok(())
 }
 
 async fn read_project(

@@ -5,7 +5,7 @@ use proto::admin::imports::Remark;
 use proto::day::Day;
 use proto::finding::Severity;
 use proto::grant::GrantPattern;
-use proto::settings::{Mutability, matches_wildcards};
+use proto::settings::{Mutability, TagFilter, matches_wildcards};
 
 /// A setting for a repository, a pattern of repositories or a principal.
 #[derive(Clone, PartialEq, Eq)]
@@ -13,7 +13,11 @@ pub(super) enum Setting {
     /// Refuses images with findings of this severity or a higher one, except for the allowed ones.
     Gate(Severity, Option<AllowedFindings>),
     Mutability(Mutability),
-    /// Text of a lifecycle policy.
+    /// Filters of the tags that are immutable in the repositories of a pattern. Empty: all tags.
+    ImmutablePattern(Vec<TagFilter>),
+    /// Scans after each push to the repositories of a pattern.
+    ScanOnPush,
+    /// Text of a lifecycle policy. Under a pattern, it is for later repositories.
     Lifecycle(String),
     /// URL of the registry to cache.
     Cache(String),
@@ -47,7 +51,8 @@ impl Setting {
     pub(super) fn kind(&self) -> (u8, &'static str) {
         match self {
             Self::Gate(..) => (0, "gate"),
-            Self::Mutability(_) => (1, "mutability"),
+            Self::Mutability(_) | Self::ImmutablePattern(_) => (1, "mutability"),
+            Self::ScanOnPush => (2, "scanning"),
             Self::Lifecycle(_) => (2, "lifecycle"),
             Self::Cache(_) => (3, "cache"),
             Self::User(_) => (4, "user"),
@@ -68,6 +73,11 @@ impl Setting {
             _ => false,
         }
     }
+}
+
+/// Returns the remark about a rule of the source that is translated only for the repositories of today.
+pub(super) fn misses_later(rule: &str, command: &str) -> String {
+    format!("{rule} is set only for existing repositories: cover later ones with `{command}` and a pattern")
 }
 
 #[derive(Default)]

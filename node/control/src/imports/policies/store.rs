@@ -9,12 +9,15 @@ use cluster_core::state::import::record_id;
 use cluster_core::state::principal::{robot_token, user};
 use proto::admin::caches::NewCache;
 use proto::admin::gate::{ExceptionTerms, GateExceptionRequest, NewGate};
-use proto::admin::iam::IamCall;
+use proto::admin::iam::{GrantRequest, GrantTarget, IamCall};
 use proto::admin::lifecycle_policy::NewLifecyclePolicy;
+use proto::admin::rules::NewImmutablePattern;
+use proto::admin::scan::ScanOnPush;
 use proto::digest::{Algorithm, Digest};
 use proto::finding::Severity;
 use proto::gate::{ExceptionTarget, Gate, ScanCondition};
 use proto::identity::RegistryId;
+use proto::immutable_tags::describe_tags;
 use proto::lifecycle::words::describe_document;
 use proto::settings::{DocumentId, Mutability, matches_wildcards};
 
@@ -22,8 +25,10 @@ use super::setting::{AllowedFindings, Password, Setting};
 use crate::access::iam::{self, AccountQuery, adoption};
 use crate::access::resource_policies::{self, Lockout};
 use crate::documents::Mode;
-use crate::lifecycle::policies;
+use crate::lifecycle::{patterns, policies};
+use crate::repositories::immutable_tags;
 use crate::repositories::settings::set_mutability;
+use crate::scans::on_push;
 use crate::{Control, Error, Result, caches, gates};
 
 /// Returns the setting in words, and the text of a policy.
@@ -43,6 +48,10 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
                 mutability.exclusions().iter().map(|filter| filter.as_str()).collect();
             format!("{} {}", mutability.name(), exclusions.join(" ")).trim_end().to_owned()
         }
+        Setting::ImmutablePattern(tags) => {
+            format!("{} are immutable, also in later repositories", describe_tags(tags))
+        }
+        Setting::ScanOnPush => "scan after each push".to_owned(),
         Setting::Lifecycle(text) => {
             return (
                 describe_document(text).split_whitespace().collect::<Vec<_>>().join(" "),
@@ -52,6 +61,9 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
         Setting::Policy(text) => return ("the repository's policy".to_owned(), Some(text.clone())),
         Setting::Cache(url) => format!("cache of {url}"),
         Setting::User(_) => "user with the same password; give it permissions with `shoal grant`".to_owned(),
+        Setting::Grant(GrantRequest { to: GrantTarget::Anonymous, .. }) => {
+            "pull for all:anonymous: everybody, even without a login, in all regions".to_owned()
+        }
         Setting::Grant(grant) => format!("{} for {}", grant.right, grant.to),
         Setting::Robot { grants, .. } => {
             let grants: Vec<String> =
@@ -91,6 +103,11 @@ pub(super) async fn exists(
     match setting {
         Setting::Gate(..) => of_registry(RegistryDocument::Gate),
         Setting::Cache(_) => of_registry(RegistryDocument::PullThroughCacheRule),
+        Setting::ImmutablePattern(_) => of_registry(RegistryDocument::ImmutableTags),
+        Setting::ScanOnPush => {
+            Ok(state::image::scan_rules(&reader, registry)?.push_filters().contains(&item))
+        }
+        Setting::Lifecycle(_) if repository.is_none() => of_registry(RegistryDocument::LifecyclePattern),
         Setting::Lifecycle(_) => of_repository(RepositoryDocument::LifecyclePolicy),
         Setting::Policy(_) => of_repository(RepositoryDocument::Policy),
         Setting::Mutability(_) => {
@@ -130,13 +147,23 @@ pub(super) async fn store(
             caches::create(control, actor, cache).await.map(drop)
         }
         Setting::Mutability(mutability) => set_mutability(control, actor, &repository()?, mutability).await,
-        Setting::Lifecycle(policy) => policies::set(
-            control,
-            actor,
-            NewLifecyclePolicy { registry: named_registry, repository: item.to_owned(), policy },
-        )
-        .await
-        .map(drop),
+        Setting::ImmutablePattern(tags) => {
+            let pattern = item.parse().map_err(Error::invalid)?;
+            let new = NewImmutablePattern { registry: named_registry, pattern, tags, all_regions: false };
+            immutable_tags::set(control, actor, Mode::Store, new).await.map(drop)
+        }
+        Setting::ScanOnPush => {
+            let request = ScanOnPush { registry: named_registry, repositories: item.to_owned(), is_on: true };
+            on_push::set(control, actor, request).await.map(drop)
+        }
+        Setting::Lifecycle(policy) => {
+            let new = NewLifecyclePolicy { registry: named_registry, repository: item.to_owned(), policy };
+            if item.contains('*') {
+                patterns::store(control, actor, Mode::Store, new).await.map(drop)
+            } else {
+                policies::set(control, actor, new).await.map(drop)
+            }
+        }
         Setting::Policy(text) => {
             resource_policies::set(control, actor, &repository()?, &text, Lockout::Refuse).await
         }

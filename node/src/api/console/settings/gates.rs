@@ -77,6 +77,7 @@ fn gate(form: &FilledForm) -> Result<Gate> {
         scan: severity.map(|_| scan),
         signatures,
         exceptions: Vec::new(),
+        all_regions: form.is_checked("regions"),
         uses_roles: false,
     })
 }

@@ -4,6 +4,7 @@ use ::console::pages::settings::{FilledForm, ListQuery, Listing, retention};
 use control::documents::Mode;
 use control::lifecycle::patterns::{self, PatternQuery};
 use control::lifecycle::policies::{self, PolicyQuery};
+use control::repositories::immutable_tags;
 use control::{Error, Result, repositories};
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewRetention};
 use proto::admin::repositories::{RepositoryInfo, RepositoryListQuery, TagMutabilityRequest};
@@ -73,10 +74,13 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
             registry: request.registry_name(),
             name: form.get("repository").to_owned(),
             tag_mutability,
+            exceptions: Vec::new(),
         };
-        return repositories::set_tag_mutability(request.control(), &request.actor, change)
-            .await
-            .map(|_| Change::Done);
+        let changed =
+            immutable_tags::set_of_repository(request.control(), &request.actor, Mode::Store, change).await?;
+        let dropped = changed.difference.changes.iter().filter(|change| change.after.is_none());
+        let notes = dropped.map(ToString::to_string).chain(changed.difference.notes.iter().cloned());
+        return Ok(Change::Saved(notes.collect()));
     }
     let pattern = parse::<GrantPattern>(form, "repositories")?.to_string();
     let existing =
