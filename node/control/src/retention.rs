@@ -1,9 +1,14 @@
-//! Gives one lifecycle policy to all present and future repositories of a pattern.
+//! Gives one lifecycle policy to all present and future repositories of a pattern, except those of a closer pattern.
 //!
 //! Everything is checked and planned before anything is stored. Each policy is a log entry of its own, so an outage can
 //! leave some repositories unchanged. The error then says so.
 
+use std::collections::BTreeSet;
+
 use auth::actor::Actor;
+use cluster::StateReader;
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
 use macros::boxed;
 use proto::admin::lifecycle::LifecyclePlanRequest;
 use proto::admin::lifecycle_policy::{NewLifecyclePolicy, NewRetention, RepositoryRetention, Retention};
@@ -12,7 +17,7 @@ use proto::admin::setting::{Changed, Difference};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::lifecycle::simple_rules::Dialect;
-use proto::settings::matches_wildcards;
+use proto::settings::{matches_wildcards, specificity};
 
 use crate::documents::Mode;
 use crate::error::UNEXPECTED_RESPONSE;
@@ -41,7 +46,9 @@ pub async fn set(
         policy: policy.clone(),
     };
     let (mut repositories, mut room) = (Vec::new(), MAX_DECISIONS);
-    for name in matching(control, actor, &registry, pattern).await? {
+    let names = matching(control, actor, &registry, pattern).await?;
+    let (names, closer) = without_closer(&control.metadata.read().await?, &registry, pattern, names)?;
+    for name in names {
         let mut planned = plan(control, actor, new(&name)).await?;
         let counts = planned.plan.counts();
         if counts.expire == counts.images && counts.images > 0 && !request.allow_delete_all {
@@ -67,11 +74,11 @@ pub async fn set(
             }
         }
         difference.notes.extend(unmatched::notes(control, actor, &registry, &[pattern]));
-        for other in patterns::patterns(control, actor, &registry).await?.patterns.keys() {
-            if other != pattern && matches_wildcards(pattern, other) {
+        for other in patterns::patterns(control, actor, &registry).await?.patterns.into_keys() {
+            if closer.contains(&other) || (other != *pattern && matches_wildcards(pattern, &other)) {
                 difference
                     .notes
-                    .push(format!("new repositories like {other} still get the policy of that pattern"));
+                    .push(format!("repositories like {other} keep the policy of that closer pattern"));
             }
         }
     }
@@ -85,6 +92,27 @@ pub async fn set(
         result: Retention { policy, repositories, covers_future, accepts_usage_options },
         difference,
     })
+}
+
+/// Returns the repositories for which no stored pattern is closer than `pattern`, and the patterns of the others. A plain
+/// name is the closest of all.
+fn without_closer(
+    reader: &StateReader,
+    registry: &RegistryId,
+    pattern: &str,
+    mut names: Vec<String>,
+) -> Result<(Vec<String>, BTreeSet<String>)> {
+    let is_closer = |other: &str| pattern.contains('*') && specificity(other) > specificity(pattern);
+    let stored =
+        state::patterns::in_registry(reader, registry, RegistryDocument::LifecyclePattern, is_closer)?;
+    let mut closer = BTreeSet::new();
+    names.retain(|name| {
+        let other =
+            stored.iter().map(|rule| rule.pattern.as_str()).find(|other| matches_wildcards(other, name));
+        closer.extend(other.map(str::to_owned));
+        other.is_none()
+    });
+    Ok((names, closer))
 }
 
 fn policy_of(request: &NewRetention, dialect: Dialect) -> Result<String> {
