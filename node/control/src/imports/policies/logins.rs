@@ -16,12 +16,21 @@ const MIN_SECRET_LENGTH: usize = 16;
 const HASH_PREFIXES: [&str; 7] = ["$2a$", "$2b$", "$2y$", "$apr1$", "$5$", "$6$", "{SHA}"];
 const MAX_LINES: usize = 10_000;
 
+/// Returns the trimmed lines, whichever character ends them. Otherwise the next login would become part of a secret.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    // Unicode's line breaks: CR, vertical tab, form feed, next line, and the separators of lines and paragraphs.
+    const ENDS: [char; 6] = ['\r', '\u{b}', '\u{c}', '\u{85}', '\u{2028}', '\u{2029}'];
+    // Files that were joined have a byte order mark in the middle.
+    text.lines().flat_map(|line| line.split(ENDS)).map(|line| without_mark(line).trim())
+}
+
 /// Returns the names and values of lines of the form `NAME:VALUE`. Other lines are reported by their number only,
 /// because they may be secrets.
 fn entries<'a>(text: &'a str, file: &str, translation: &mut Translation) -> Vec<(&'a str, &'a str)> {
     let mut entries: Vec<(&str, &str)> = Vec::new();
-    let lines = without_mark(text).lines().map(str::trim).enumerate();
-    for (index, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+    for (index, line) in
+        lines(text).enumerate().filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+    {
         let place = || format!("{file}, line {}", index + 1);
         match line.split_once(':').map(|(name, value)| (name.trim(), value.trim())) {
             _ if entries.len() == MAX_LINES => {
@@ -44,8 +53,7 @@ fn entries<'a>(text: &'a str, file: &str, translation: &mut Translation) -> Vec<
 /// Whether a text has any line of the form `NAME:VALUE`, and so can be a file of logins.
 pub(super) fn has_logins(text: &str) -> bool {
     let is_word = |text: &str| !text.is_empty() && !text.contains([' ', '"', '<', '{']);
-    let mut lines = without_mark(text).lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    lines.any(|line| {
+    lines(text).filter(|line| !line.starts_with('#')).any(|line| {
         line.split_once(':').is_some_and(|(name, value)| is_word(name.trim()) && !value.is_empty())
     })
 }
@@ -168,4 +176,20 @@ fn grant(robot: &Robot, permission: &RobotPermission, import: &Import) -> Option
     let right = if may_push { Right::Push } else { Right::Pull };
     (permission.kind == "project" && may_pull)
         .then_some(RobotGrant { right, repositories: pattern.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_line_break_ends_a_login() {
+        for end in ["\n", "\r\n", "\r", "\u{b}", "\u{c}", "\u{85}", "\u{2028}", "\u{2029}", "\n\u{feff}"] {
+            let (text, mut translation) =
+                (["# logins", "a:1", "b:2", "c", ""].join(end), Translation::default());
+            assert!(has_logins(&text), "{end:?}");
+            assert_eq!(entries(&text, "logins", &mut translation), [("a", "1"), ("b", "2")], "{end:?}");
+            assert_eq!(Vec::from_iter(translation.skipped.iter().map(|one| &one.item)), ["logins, line 4"]);
+        }
+    }
 }
