@@ -23,6 +23,10 @@ fn no_client_gets_an_image_that_was_public_for_three_hours_or_goes_past_a_recall
     let _daemons = (Docker::start(&sandbox), Containerd::start(&sandbox));
     ["docker", "podman"].into_iter().for_each(|program| sandbox.log_in(program));
     let (secret, hosts) = (write_file(&node, "secret", node.password()), sandbox.path_text("certs.d"));
+    // containerd prefers this name of the folder. Its mirror must not become a way past the node.
+    let former = sandbox.path("certs.d").join(upstream.server.host().replace(':', "_") + "_");
+    std::fs::create_dir_all(&former).expect("a folder");
+    std::fs::write(former.join("hosts.toml"), format!("[host.'{}']\n", upstream.url())).expect("a file");
     let install = [
         "install",
         &upstream.url(),
@@ -72,6 +76,10 @@ fn no_client_gets_an_image_that_was_public_for_three_hours_or_goes_past_a_recall
         assert!(sandbox.run_refused(program, &pull).contains("steals-tokens"), "{program}");
     }
     assert!(sandbox.run_refused("ctr", &fetch).contains("403"));
+    // With a fallback, the former mirror serves the recalled image.
+    let (_, said) = edge_containerd(&sandbox, &install[..install.len() - 1]);
+    assert!(said.contains("can go past the node again"), "{said}");
+    assert!(sandbox.run("ctr", &fetch).contains(&fix));
     // containerd checks the tag before it pushes another image to it.
     let earlier = sandbox.image_name(&format!("hub/app@{good}"));
     sandbox.run("ctr", &["content", "fetch", "--plain-http", "--user", &login, &earlier]);

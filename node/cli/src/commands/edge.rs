@@ -4,6 +4,7 @@ mod containerd;
 mod containerd_config;
 mod fleet;
 mod hosts_file;
+mod hosts_folder;
 
 use clap::Subcommand;
 

@@ -10,7 +10,8 @@ use serde::Serialize;
 use ureq::http::StatusCode;
 
 use super::containerd_config;
-use super::hosts_file::{self, Mirror, file_error, our_files, parse_registry};
+use super::hosts_file::{HostsFile, Mirror, Registry, Route};
+use super::hosts_folder::{self, HostsFolders, Installed, file_error, is_same};
 use crate::OutputArgs;
 use crate::agent::{FIRST_RESPONSE_TIMEOUT, agent};
 use crate::client::ClientError;
@@ -27,7 +28,7 @@ const MAX_PROBE_RESPONSE: u64 = 16 << 10;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Pull images of these registries through a node. If the node is unreachable, containerd uses the registry itself.
+    /// Pull images of these registries through a node. If it fails or refuses, containerd uses its former mirrors and the registry itself.
     Install(InstallArgs),
     /// Show which registries are configured, whether containerd reads the files, and whether the nodes serve them.
     Verify(ContainerdPaths),
@@ -56,8 +57,8 @@ pub struct InstallArgs {
     /// CA certificate (PEM) of the node, if no public authority signed its certificate [default: that of `shoal trust`]
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Make the node containerd's only server, so that it cannot go past a recall, a cool-down or a gate. Pulls fail while
-    /// the node is down
+    /// Make the node containerd's only server, so that it cannot go past a recall, a cool-down or a gate. Former mirrors
+    /// are not used, and pulls fail while the node is down
     #[arg(long)]
     no_fallback: bool,
     /// Restore the files of registries that were installed before, and are not named now
@@ -78,6 +79,12 @@ pub struct ContainerdPaths {
     config: PathBuf,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+impl ContainerdPaths {
+    fn folders(&self) -> HostsFolders {
+        containerd_config::folders(&self.config, &self.dir)
+    }
 }
 
 /// Registry whose images are pulled through a node.
@@ -113,9 +120,9 @@ enum Access {
 #[derive(Debug, Serialize)]
 struct ContainerdStatus {
     registries: Vec<RegistryMirror>,
-    /// Whether containerd's configuration names the directory in a way that containerd follows.
+    /// Whether containerd's configuration names the directory, and containerd uses each of our files in it.
     is_read: bool,
-    /// Why containerd does not read the directory, and the lines that help.
+    /// Why containerd does not read the directory or a file, and what helps.
     #[serde(skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
 }
@@ -138,9 +145,10 @@ pub(super) fn run(command: Command) -> Result<String, ClientError> {
             Err(ClientError::refused(format!("images are not pulled through a node:\n{}", show(&status))))
         }
         Command::Uninstall(paths) => {
-            let names: Vec<String> = our_files(&paths.dir)?.into_iter().map(|(name, _)| name).collect();
-            for name in &names {
-                hosts_file::uninstall(&paths.dir.join(name))?;
+            let mut names = Vec::new();
+            for Installed { registry, folder, .. } in paths.folders().installed()? {
+                hosts_folder::uninstall(&folder)?;
+                names.push(registry);
             }
             Ok(render(paths.output.output, &names, |names| format!("{} registries restored\n", names.len())))
         }
@@ -160,52 +168,50 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
     // A file without a certificate would make containerd fail every pull.
     agent(ca.as_deref())?;
     let mirror = Mirror { url: args.node.to_string(), authorization, ca };
-    let mut servers =
-        args.registries.iter().map(|text| parse_registry(text)).collect::<Result<Vec<_>, _>>()?;
-    if args.no_fallback {
-        servers.iter_mut().for_each(|(_, server)| server.clone_from(&mirror.url));
-    }
-    for text in &args.own_name {
-        servers.push((parse_registry(text)?.0, args.node.to_string()));
-    }
-    let dir = &args.paths.dir;
-    for (name, text) in our_files(dir)? {
-        let had_none = text.contains(&format!("\nserver = {}", hosts_file::quoted(&Mirror::read(&text).url)));
-        if had_none && servers.iter().any(|(named, server)| *named == name && *server != mirror.url) {
-            warn(&format!("{name}: containerd can go past the node again; --no-fallback prevents that"));
-        }
-    }
-    for (position, (name, server)) in servers.iter().enumerate() {
-        let folder = dir.join(name);
-        let server_tls = match &mirror.ca {
-            Some(ca) if *server == mirror.url => {
-                format!("ca = {}\n", hosts_file::quoted(&ca.to_string_lossy()))
-            }
-            _ => hosts_file::server_tls(&folder, server)?,
+    let route = if args.no_fallback { Route::NoFallback } else { Route::NodeFirst };
+    let named = args.registries.iter().map(|text| (text, route));
+    let folders = args.paths.folders();
+    let installed = folders.installed()?;
+    // All is read before anything is written, so that a wrong name or an unreadable file changes nothing.
+    let mut files = Vec::new();
+    for (text, route) in named.chain(args.own_name.iter().map(|text| (text, Route::OwnName))) {
+        let registry = Registry::parse(text)?;
+        let (former, skipped) = folders.former(&registry.name)?;
+        let (file, mut notes) = former.with_node(&mirror, &registry, route);
+        let had_none = |one: &Installed| {
+            one.registry == registry.name && one.file.as_ref().is_ok_and(|file| !file.has_fallback())
         };
-        // Otherwise a push that is meant for the registry would go to the node.
-        let is_replaced = args.no_fallback && position < args.registries.len();
-        let only_pulls = if is_replaced { "capabilities = [\"pull\", \"resolve\"]\n" } else { "" };
-        hosts_file::install(&folder, &mirror.hosts_toml(server, &(server_tls + only_pulls)))?;
+        if file.has_fallback() && installed.iter().any(had_none) {
+            notes.push("containerd can go past the node again; --no-fallback prevents that".to_owned());
+        }
+        skipped.iter().chain(&notes).for_each(|note| warn(&format!("{}: {note}", registry.name)));
+        files.push((folders.target(&registry.name), registry.name, file));
     }
-    if args.prune {
-        for (name, _) in our_files(dir)? {
-            if !servers.iter().any(|(named, _)| *named == name) {
-                hosts_file::uninstall(&dir.join(name))?;
-            }
+    for (folder, _, file) in &files {
+        hosts_folder::install(folder, file)?;
+    }
+    for Installed { registry, folder, .. } in &installed {
+        // A named registry can have a file of ours in a folder that containerd does not open.
+        let is_named = files.iter().any(|(_, name, _)| name == registry);
+        if (args.prune || is_named) && !files.iter().any(|(written, ..)| is_same(written, folder)) {
+            hosts_folder::uninstall(folder)?;
         }
     }
     Ok(())
 }
 
 fn read_status(paths: &ContainerdPaths) -> Result<ContainerdStatus, ClientError> {
-    let registries = our_files(&paths.dir)?.into_iter().map(|(registry, text)| {
-        let mirror = Mirror::read(&text);
+    let folders = paths.folders();
+    let installed = folders.installed()?;
+    let ignored = installed.iter().filter_map(|one| folders.advice(one));
+    let advice: Vec<String> = ignored.chain(containerd_config::advice(&paths.config, &folders.dir)).collect();
+    let registries = installed.into_iter().map(|Installed { registry, file, .. }| {
+        let mirror = file.as_ref().map(HostsFile::mirror).unwrap_or_default();
         let probed = probe(&mirror, &registry);
         let access = *probed.as_ref().unwrap_or(&Access::NoResponse);
         RegistryMirror { registry, node: mirror.url, answers: probed.is_ok(), access, reason: probed.err() }
     });
-    let advice = containerd_config::advice(&paths.config, &paths.dir);
+    let advice = (!advice.is_empty()).then(|| advice.join("\n\n"));
     Ok(ContainerdStatus { registries: registries.collect(), is_read: advice.is_none(), advice })
 }
 

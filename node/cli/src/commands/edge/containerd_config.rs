@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use proto::settings::matches_wildcards;
 use toml::{Table, Value};
 
-use super::hosts_file::{quoted, read_if_exists};
+use super::hosts_file::quoted;
+use super::hosts_folder::{HostsFolders, read_if_exists};
 
 /// Names of the plugin that pulls for Kubernetes, in the versions 1, 2 and 3 of the file format.
 const PLUGINS: [&str; 3] = ["cri", "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images"];
@@ -40,10 +41,21 @@ struct PullSettings {
     is_disabled: bool,
 }
 
-/// Returns why containerd with the configuration in `config` does not read `dir`, and what helps. `None`: it does.
-pub(super) fn advice(config: &Path, dir: &Path) -> Option<String> {
+/// Returns `dir` among the other folders of the `config_path`. If that lacks it, [`advice`] says so, and it is alone.
+pub(super) fn folders(config: &Path, dir: &Path) -> HostsFolders {
     let dir: PathBuf = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).components().collect();
-    let advice = advice_for(config, &dir, installed_generation())?;
+    let generation = installed_generation().unwrap_or(Generation::Two);
+    let settings = PullSettings::of(&read_files(config, generation).unwrap_or_default(), generation);
+    let named =
+        settings.config_path.map(|(folders, _)| Vec::from_iter(folders.split(':').map(PathBuf::from)));
+    let roots = named.filter(|roots| roots.contains(&dir)).unwrap_or_else(|| vec![dir.clone()]);
+    HostsFolders { dir, roots }
+}
+
+/// Returns why containerd with the configuration in `config` does not read the absolute path `dir`, and what helps.
+/// `None`: it does.
+pub(super) fn advice(config: &Path, dir: &Path) -> Option<String> {
+    let advice = advice_for(config, dir, installed_generation())?;
     let folder = |name: &&str| PathBuf::from(format!("/var/lib/rancher/{name}/agent/etc/containerd"));
     Some(match DISTRIBUTIONS.iter().map(folder).find(|folder| folder.is_dir()) {
         Some(own) if !config.starts_with(&own) => {
@@ -252,6 +264,14 @@ mod tests {
             let advice = advice_for(&text).unwrap_or_default();
             assert!(advice.contains(expected), "{text}: {advice}");
         }
+    }
+
+    #[test]
+    fn the_other_folders_count_only_if_ours_is_among_them() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("version = 2\n{OLD}config_path = '/a:/b/'")).unwrap();
+        assert_eq!(folders(file.path(), Path::new("/b")).roots, ["/a", "/b"].map(PathBuf::from));
+        assert_eq!(folders(file.path(), Path::new("/c")).roots, [PathBuf::from("/c")]);
     }
 
     #[test]

@@ -1,23 +1,33 @@
-//! The files from which containerd learns where to pull: one `hosts.toml` for each registry (containerd:
-//! docs/hosts.md). The files written here begin with a comment that marks them. An existing file is kept beside the new
-//! one.
+//! The text of a `hosts.toml`, from which containerd learns where to pull a registry's images (containerd:
+//! docs/hosts.md). Our file has the node, and behind it what containerd used before. No IO.
+//!
+//! containerd ignores a file with one wrong value, and then pulls from the registry itself. So a former setting is
+//! copied only if every release of containerd accepts it.
 
-use std::fs;
-use std::io::{self, Write as _};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
+use proto::host::is_loopback;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use toml::{Spanned, Table, Value};
+use ureq::http::Uri;
 
-use crate::atomic_file::write_atomically;
 use crate::client::ClientError;
 
-/// First line of the files written here. Later commands find the files by it, so it must never change.
-const MARKER: &str =
-    "# Written by `shoal edge containerd install`, which keeps what was here before beside it.";
-const HOSTS_FILE: &str = "hosts.toml";
-const BACKUP_FILE: &str = "hosts.toml.before-shoal";
+/// Name of the folder for all registries that have none of their own.
+pub(super) const DEFAULT_FOLDER: &str = "_default";
 /// Docker Hub's host in image names, and the URL of its API, which is on another host.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "https://registry-1.docker.io");
+const TLS_KEYS: [&str; 3] = ["ca", "client", "skip_verify"];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Registry {
+    /// As in image names.
+    pub(super) name: String,
+    /// `None`: the user gave only the name.
+    url: Option<String>,
+}
 
 /// A node from which containerd pulls.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -28,152 +38,315 @@ pub(super) struct Mirror {
     pub(super) ca: Option<PathBuf>,
 }
 
-impl Mirror {
-    /// Reads the node from one of our files. A damaged file gives a node without a URL.
-    pub(super) fn read(text: &str) -> Self {
-        let file: toml::Table = text.parse().unwrap_or_default();
-        let first = file.get("host").and_then(toml::Value::as_table).and_then(|hosts| hosts.iter().next());
-        let Some((url, host)) = first else { return Self::default() };
-        let authorization = host.get("header").and_then(|header| header.get("Authorization")?.as_str());
-        Self {
-            url: url.clone(),
-            authorization: authorization.map(str::to_owned),
-            ca: host.get("ca").and_then(toml::Value::as_str).map(PathBuf::from),
+/// Which requests for a registry go to the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// Pulls, and after a failure they go where they went before.
+    NodeFirst,
+    /// Pulls, which go nowhere else. Pushes fail: they are meant for the registry.
+    NoFallback,
+    /// All requests.
+    OwnName,
+}
+
+/// containerd tries the hosts in their order, and then the server.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct HostsFile {
+    hosts: Vec<Host>,
+    /// Without a URL, it is the registry itself.
+    server: Host,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Host {
+    url: String,
+    settings: Table,
+}
+
+/// [`Table`] sorts its keys, so the order of the hosts comes from their places in the text.
+#[derive(Deserialize)]
+struct HostOrder {
+    #[serde(default)]
+    host: BTreeMap<Spanned<String>, IgnoredAny>,
+}
+
+impl Registry {
+    pub(super) fn parse(text: &str) -> Result<Self, ClientError> {
+        let name = text.split_once("://").map_or(text, |(_, name)| name).trim_end_matches('/');
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+        let url = (text.contains("://") && name != DOCKER_HUB.0).then(|| text.trim_end_matches('/'));
+        if name.starts_with('.') || !name.bytes().all(is_plain) || !is_url(name) || !url.is_none_or(is_url) {
+            return Err(ClientError::refused(format!("{text} is not the name of a registry")));
+        }
+        Ok(Self { name: name.to_owned(), url: url.map(str::to_owned) })
+    }
+
+    /// `None`: containerd chooses, as it does without a file.
+    fn server(&self) -> Option<String> {
+        self.url.clone().or_else(|| match self.name.as_str() {
+            name if name == DOCKER_HUB.0 => Some(DOCKER_HUB.1.to_owned()),
+            name if name == DEFAULT_FOLDER || is_loopback(name) => None,
+            name => Some(format!("https://{name}")),
+        })
+    }
+}
+
+impl HostsFile {
+    /// Also returns the settings that it has skipped. Errors repeat no value, which may be a password.
+    pub(super) fn parse(text: &str) -> Result<(Self, Vec<String>), String> {
+        let syntax = |error: toml::de::Error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            format!("line {} is not valid", 1 + before.matches('\n').count())
+        };
+        let mut root: Table = text.parse().map_err(syntax)?;
+        let mut urls = Vec::from_iter(toml::from_str::<HostOrder>(text).map_err(syntax)?.host.into_keys());
+        urls.sort_by_key(|url| url.span().start);
+        let (tables, mut skipped) = (root.remove("host"), Vec::new());
+        let mut hosts = Vec::new();
+        for url in urls.into_iter().map(Spanned::into_inner) {
+            let table = tables.as_ref().and_then(|all| all.get(&url)?.as_table()).filter(|_| is_url(&url));
+            let table = table.ok_or("each host needs a table [host.\"URL\"]")?;
+            hosts.push(Host { url, settings: checked(table.clone(), &mut skipped)? });
+        }
+        let key = root.keys().find(|key| key.eq_ignore_ascii_case("server")).cloned();
+        let url = match key.and_then(|key| root.remove(&key)) {
+            None => String::new(),
+            Some(Value::String(url)) if url.is_empty() || is_url(&url) => url,
+            Some(_) => return Err("its server is no URL".to_owned()),
+        };
+        let server = Host { url, settings: checked(root, &mut skipped)? };
+        Ok((Self { hosts, server }, skipped))
+    }
+
+    /// Gives the server the certificates among the files `names` of its folder, unless it has some. containerd looks
+    /// for them only without a `hosts.toml`.
+    pub(super) fn add_certificates(&mut self, names: &[String]) {
+        let has_file = *self != Self::default();
+        let authorities = names.iter().filter(|name| name.ends_with(".crt")).cloned().map(Value::from);
+        let pairs = names.iter().filter_map(|name| {
+            let key = format!("{}.key", name.strip_suffix(".cert")?);
+            // A lone certificate must contain its key, or all pulls fail. Only one that was in use is known to.
+            let key = if names.contains(&key) { key } else { (!has_file).then(|| name.clone())? };
+            Some(Value::from(vec![name.clone(), key]))
+        });
+        for (key, files) in [("ca", Vec::from_iter(authorities)), ("client", Vec::from_iter(pairs))] {
+            if !files.is_empty() {
+                self.server.settings.entry(key).or_insert(files.into());
+            }
         }
     }
 
-    /// Returns the file with which containerd asks this node first, and then `server`. containerd 1.6 ignores a file
-    /// without a table `host`, so the node has one even if it is the server itself. `server_tls` are the lines of
-    /// [`server_tls`].
-    pub(super) fn hosts_toml(&self, server: &str, server_tls: &str) -> String {
-        let (node, server) = (quoted(&self.url), quoted(server));
-        let mut text = format!(
-            "{MARKER}\nserver = {server}\n{server_tls}\n[host.{node}]\n  capabilities = [\"pull\", \"resolve\"]\n"
-        );
-        if let Some(ca) = &self.ca {
-            text += &format!("  ca = {}\n", quoted(&ca.to_string_lossy()));
+    /// Makes the paths of certificates absolute. containerd reads relative ones from the `folder` of the file.
+    pub(super) fn resolve_paths(&mut self, folder: &Path) {
+        fn resolve(value: &mut Value, folder: &Path) {
+            match value {
+                Value::String(path) => *path = folder.join(&path).to_string_lossy().into_owned(),
+                Value::Array(all) => all.iter_mut().for_each(|one| resolve(one, folder)),
+                _ => {}
+            }
         }
-        if let Some(authorization) = &self.authorization {
-            text += &format!("  [host.{node}.header]\n    Authorization = {}\n", quoted(authorization));
+        let hosts = self.hosts.iter_mut().chain([&mut self.server]);
+        let paths = hosts.flat_map(|host| host.settings.iter_mut());
+        paths
+            .filter(|(key, _)| TLS_KEYS.contains(&key.as_str()))
+            .for_each(|(_, value)| resolve(value, folder));
+    }
+
+    /// Puts the node in front of these former settings. Also returns a note for each address that is not used.
+    pub(super) fn with_node(self, mirror: &Mirror, registry: &Registry, route: Route) -> (Self, Vec<String>) {
+        let notes = self.unused_addresses(mirror, registry, route);
+        let (at_node, mut hosts): (Vec<_>, Vec<_>) =
+            self.hosts.into_iter().partition(|host| host.is_at(&mirror.url));
+        let mut server = self.server;
+        if let Some(url) = registry.server().filter(|_| server.url.is_empty()) {
+            // These had no effect without a URL.
+            server.settings.retain(|key, _| key != "capabilities" && key != "override_path");
+            server.url = url;
+        }
+        let mut node = Host::of(mirror, at_node.first().or(server.is_at(&mirror.url).then_some(&server)));
+        if route == Route::NoFallback || !at_node.first().is_some_and(Host::takes_pushes) {
+            node.allow_only_pulls();
+        }
+        if route != Route::NodeFirst {
+            hosts.clear();
+            server = Host { url: mirror.url.clone(), settings: Table::new() };
+        }
+        if route == Route::NoFallback {
+            server.allow_only_pulls();
+        }
+        if server.is_at(&mirror.url) {
+            let tls = node.settings.clone().into_iter().filter(|(key, _)| TLS_KEYS.contains(&key.as_str()));
+            server.settings.extend(tls);
+        }
+        // containerd 1.6 ignores a file without a host, so the node is one even if it is also the server.
+        hosts.insert(0, node);
+        (Self { hosts, server }, notes)
+    }
+
+    fn unused_addresses(&self, mirror: &Mirror, registry: &Registry, route: Route) -> Vec<String> {
+        let server = Some(&self.server).filter(|server| !server.url.is_empty());
+        if route == Route::NodeFirst {
+            let other = server.zip(registry.url.as_ref()).filter(|(server, url)| !server.is_at(url));
+            return Vec::from_iter(other.map(|(server, url)| {
+                format!("the former server {} stays, and {url} is not used", server.url)
+            }));
+        }
+        let others = self.hosts.iter().chain(server).filter(|host| !host.is_at(&mirror.url));
+        others.map(|host| format!("containerd asks only the node, and no longer {}", host.url)).collect()
+    }
+
+    /// Returns the node of one of our files. Without a host, it has no URL.
+    pub(super) fn mirror(&self) -> Mirror {
+        let Some(Host { url, settings }) = self.hosts.first() else { return Mirror::default() };
+        let authorization = settings.get("header").and_then(|header| header.get("Authorization")?.as_str());
+        let ca = settings.get("ca").and_then(|ca| ca.get(0).unwrap_or(ca).as_str());
+        Mirror {
+            url: url.clone(),
+            authorization: authorization.map(str::to_owned),
+            ca: ca.map(PathBuf::from),
+        }
+    }
+
+    /// Whether containerd can ask another server than the first.
+    pub(super) fn has_fallback(&self) -> bool {
+        let first = self.mirror().url;
+        !self.hosts.iter().chain([&self.server]).all(|host| host.is_at(&first))
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut text = String::new();
+        if !self.server.url.is_empty() {
+            text += &format!("server = {}\n", quoted(&self.server.url));
+        }
+        text += &self.server.lines("", "header");
+        for host in &self.hosts {
+            let name = format!("host.{}", quoted(&host.url));
+            text += &format!("\n[{name}]\n{}", host.lines("  ", &format!("{name}.header")));
         }
         text
     }
 }
 
-/// Returns the lines with which containerd still reaches `server` as it did before our file was in `folder`: by the
-/// settings of the former file, or else by the folder's certificates, which it reads only without a `hosts.toml`.
-pub(super) fn server_tls(folder: &Path, server: &str) -> Result<String, ClientError> {
-    let former = match read_if_exists(&folder.join(HOSTS_FILE))?.filter(|text| !text.starts_with(MARKER)) {
-        None => read_if_exists(&folder.join(BACKUP_FILE))?,
-        present => present,
-    };
-    let former =
-        toml::Value::from(former.and_then(|text| text.parse::<toml::Table>().ok()).unwrap_or_default());
-    let sections = [former.get("host").and_then(|hosts| hosts.get(server)), Some(&former)];
-    let mut names: Vec<String> = fs::read_dir(folder)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .collect();
-    names.sort();
-    let authorities: Vec<&String> = names.iter().filter(|name| name.ends_with(".crt")).collect();
-    let pairs: Vec<[String; 2]> = names
-        .iter()
-        .filter_map(|name| Some([name.clone(), format!("{}.key", name.strip_suffix(".cert")?)]))
-        .filter(|[_, key]| names.contains(key))
-        .collect();
-    // JSON writes these values as TOML does.
-    let line = |(key, of_folder): (&str, serde_json::Value)| {
-        let set = sections.iter().flatten().find_map(|section| serde_json::to_value(section.get(key)?).ok());
-        let value = set.or(Some(of_folder).filter(|all| all.get(0).is_some()))?;
-        Some(format!("{key} = {value}\n"))
-    };
-    Ok([("ca", json!(authorities)), ("client", json!(pairs)), ("skip_verify", json!(null))]
-        .into_iter()
-        .filter_map(line)
-        .collect())
-}
-
-fn change_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
-    move |error| ClientError::cannot_change(path, &error)
-}
-
-pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
-    move |source| ClientError::File { path: path.to_owned(), source }
-}
-
-/// Returns the registry's name as in image names, and its URL.
-pub(super) fn parse_registry(text: &str) -> Result<(String, String), ClientError> {
-    let name = text.split_once("://").map_or(text, |(_, name)| name).trim_end_matches('/');
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
-    if name.is_empty() || name.starts_with('.') || !name.bytes().all(is_plain) {
-        return Err(ClientError::refused(format!("{text} is not the name of a registry")));
+impl Host {
+    /// Returns the node with all capabilities. It keeps the certificates and headers of its `former` entry, unless
+    /// `mirror` has others.
+    fn of(mirror: &Mirror, former: Option<&Self>) -> Self {
+        let mut settings = former.map(|host| host.settings.clone()).unwrap_or_default();
+        settings.retain(|key, _| key != "capabilities" && key != "override_path");
+        if let Some(ca) = &mirror.ca {
+            settings.insert("ca".to_owned(), ca.to_string_lossy().as_ref().into());
+        }
+        if let Some(authorization) = &mirror.authorization
+            && let Value::Table(header) = settings.entry("header").or_insert(Table::new().into())
+        {
+            header.retain(|name, _| !name.eq_ignore_ascii_case("authorization"));
+            header.insert("Authorization".to_owned(), authorization.as_str().into());
+        }
+        Self { url: mirror.url.clone(), settings }
     }
-    let url = match text {
-        _ if name == DOCKER_HUB.0 => DOCKER_HUB.1.to_owned(),
-        text if text.contains("://") => text.trim_end_matches('/').to_owned(),
-        name => format!("https://{name}"),
+
+    fn is_at(&self, url: &str) -> bool {
+        let api = |url: &str| with_scheme(url.trim_end_matches('/').trim_end_matches("/v2"));
+        api(&self.url) == api(url)
+    }
+
+    fn allow_only_pulls(&mut self) {
+        self.settings.insert("capabilities".to_owned(), vec!["pull", "resolve"].into());
+    }
+
+    fn takes_pushes(&self) -> bool {
+        let named = self.settings.get("capabilities").and_then(Value::as_array);
+        named.is_none_or(|all| all.is_empty() || all.contains(&"push".into()))
+    }
+
+    /// Formats the settings. `header_table` is the name of the table of headers, which has to come last.
+    fn lines(&self, indent: &str, header_table: &str) -> String {
+        // JSON writes texts, booleans and their lists as TOML does.
+        let line = |key: &str, value: &Value| {
+            format!("{indent}{key} = {}\n", serde_json::to_string(value).unwrap_or_default())
+        };
+        let plain = self.settings.iter().filter(|(key, _)| *key != "header");
+        let mut text: String = plain.map(|(key, value)| line(key, value)).collect();
+        if let Some(Value::Table(header)) = self.settings.get("header") {
+            text += &format!("{indent}[{header_table}]\n");
+            for (name, value) in header {
+                let is_bare = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+                text += &format!("  {}", line(&if is_bare { name.clone() } else { quoted(name) }, value));
+            }
+        }
+        text
+    }
+}
+
+/// Returns the settings that containerd knows, and adds the others to `skipped`.
+fn checked(table: Table, skipped: &mut Vec<String>) -> Result<Table, String> {
+    let is_list = |value: &Value, is_item: &dyn Fn(&Value) -> bool| {
+        value.as_array().is_some_and(|all| all.iter().all(is_item))
     };
-    Ok((name.to_owned(), url))
+    let is_texts = |value: &Value| value.is_str() || is_list(value, &Value::is_str);
+    let is_pair = |value: &Value| value.as_array().is_some_and(|all| all.len() == 2) && is_texts(value);
+    let mut settings = Table::new();
+    for (key, mut value) in table {
+        let key = key.to_ascii_lowercase();
+        let is_valid = match key.as_str() {
+            "capabilities" => check_capabilities(&mut value, skipped),
+            "ca" => is_texts(&value),
+            "client" => value.is_str() || is_list(&value, &|one| one.is_str() || is_pair(one)),
+            "skip_verify" | "override_path" => value.is_bool(),
+            "header" => value.as_table().is_some_and(|all| all.values().all(is_texts)),
+            "dial_timeout" => value.as_str().is_some_and(is_duration),
+            _ => {
+                skipped.push(format!("the unknown setting {}", quoted(&key)));
+                continue;
+            }
+        };
+        if !is_valid {
+            return Err(format!("its setting {key} has a wrong value"));
+        }
+        settings.insert(key, value);
+    }
+    Ok(settings)
+}
+
+/// Leaves the capabilities that every containerd knows, in lower case. Returns whether the list is valid.
+fn check_capabilities(value: &mut Value, skipped: &mut Vec<String>) -> bool {
+    let Ok(mut names) = value.clone().try_into::<Vec<String>>() else { return false };
+    names.iter_mut().for_each(|name| name.make_ascii_lowercase());
+    // An empty list would mean all capabilities.
+    if let Some(at) = names.iter().position(|name| name == "referrers").filter(|_| names.len() > 1) {
+        skipped.push(format!("the capability {}, which containerd before 2.2 refuses", names.remove(at)));
+    }
+    let is_valid = names.iter().all(|name| ["pull", "resolve", "push"].contains(&name.as_str()));
+    *value = names.into();
+    is_valid
+}
+
+/// Whether Go reads `text` as a duration, such as `1m30s`.
+fn is_duration(text: &str) -> bool {
+    let is_number = |c: char| c.is_ascii_digit() || c == '.';
+    let is_unit = |unit: &str| ["", "ns", "us", "µs", "ms", "s", "m", "h"].contains(&unit);
+    let has_units =
+        text.starts_with(is_number) && !text.ends_with(is_number) && text.split(is_number).all(is_unit);
+    text.is_empty() || text == "0" || has_units
+}
+
+fn with_scheme(url: &str) -> String {
+    if url.contains("://") { url.to_owned() } else { format!("https://{url}") }
+}
+
+fn is_url(url: &str) -> bool {
+    with_scheme(url).parse::<Uri>().is_ok_and(|uri| {
+        let ends_with_host = |host| uri.authority().is_some_and(|all| all.as_str().ends_with(host));
+        matches!(uri.scheme_str(), Some("http" | "https"))
+            && uri
+                .host()
+                .is_some_and(|host| !host.is_empty() && (uri.port().is_some() || ends_with_host(host)))
+    })
 }
 
 /// Formats a TOML string. JSON escapes are valid in TOML.
 pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
-}
-
-/// Reads a file, and replaces bytes that are not UTF-8. Returns `None` only if the file does not exist.
-pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, ClientError> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            Ok(None)
-        }
-        Err(error) => Err(file_error(path)(error)),
-    }
-}
-
-/// Writes the file of one registry. After a crash, running the command again completes it: the old file is still there
-/// under one of its two names.
-pub(super) fn install(folder: &Path, text: &str) -> Result<(), ClientError> {
-    fs::create_dir_all(folder).map_err(change_error(folder))?;
-    let (path, before) = (folder.join(HOSTS_FILE), folder.join(BACKUP_FILE));
-    if read_if_exists(&path)?.is_some_and(|known| !known.starts_with(MARKER)) {
-        fs::rename(&path, &before).map_err(change_error(&before))?;
-    }
-    // Only its owner may read the new file, because it may contain a password.
-    write_atomically(&path, change_error(&path), |file| {
-        file.write_all(text.as_bytes()).map_err(change_error(&path))
-    })
-}
-
-pub(super) fn uninstall(folder: &Path) -> Result<(), ClientError> {
-    let (path, before) = (folder.join(HOSTS_FILE), folder.join(BACKUP_FILE));
-    if before.exists() {
-        return fs::rename(&before, &path).map_err(change_error(&path));
-    }
-    fs::remove_file(&path).map_err(change_error(&path))?;
-    // This fails, as it should, if the directory has other files.
-    let _ = fs::remove_dir(folder);
-    Ok(())
-}
-
-/// Returns the registries that have one of our files, with its text.
-pub(super) fn our_files(dir: &Path) -> Result<Vec<(String, String)>, ClientError> {
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(file_error(dir))?,
-    };
-    let mut found = Vec::new();
-    for entry in entries.flatten() {
-        let text = read_if_exists(&entry.path().join(HOSTS_FILE))?.unwrap_or_default();
-        if text.starts_with(MARKER) {
-            found.push((entry.file_name().to_string_lossy().into_owned(), text));
-        }
-    }
-    found.sort();
-    Ok(found)
 }
 
 #[cfg(test)]
