@@ -184,6 +184,9 @@ edge:
   containerd:
     # False for k3s and RKE2, which write these files themselves.
     configure: true
+    # containerd asks only the edge for `registries`, so it cannot go past a recall or a gate. The files stay when the
+    # pod ends, and pulls fail until it is back: set this to false before you remove the edges.
+    noFallback: false
     hostsDir: /etc/containerd/certs.d
     # Only read, to check that containerd uses hostsDir.
     configFile: /etc/containerd/config.toml

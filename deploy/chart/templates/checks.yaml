@@ -22,6 +22,18 @@
 {{- if and .Values.edge.loginSecret (not .Values.edge.containerd.configure) }}
 {{- fail "edge.loginSecret needs edge.containerd.configure; for k3s and RKE2, the login belongs in registries.yaml" }}
 {{- end }}
+{{- if .Values.edge.containerd.noFallback }}
+{{- if not .Values.edge.containerd.configure }}
+{{- fail "edge.containerd.noFallback needs edge.containerd.configure; k3s and RKE2 have --disable-default-registry-endpoint" }}
+{{- end }}
+{{- /* As containerd reads image names: the first part is a registry only if it looks like a host. */}}
+{{- $host := regexFind "^(localhost|[^/]*[.:][^/]*)/" .Values.image.repository | trimSuffix "/" | default "docker.io" }}
+{{- range .Values.edge.registries }}
+{{- if eq $host (regexReplaceAll "^https?://|/+$" . "") }}
+{{- fail (printf "with edge.containerd.noFallback, an edge could not pull its own image from %s: set image.repository to a registry that is not in edge.registries" $host) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- with .Values.serviceAccount }}
 {{- if and .create $.Values.serviceAccountName }}{{ fail "choose only one of serviceAccount.create and serviceAccountName" }}{{ end }}
 {{- if and .annotations (not .create) }}{{ fail "serviceAccount.annotations needs serviceAccount.create" }}{{ end }}

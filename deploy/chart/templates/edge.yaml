@@ -114,7 +114,12 @@ spec:
             - /bin/sh
             - -ec
             - |
+              {{- if $edge.containerd.noFallback }}
+              # The files stay: a restart looks like a removal from here, and must not open a way past the edge.
+              trap exit TERM
+              {{- else }}
               trap 'shoal edge containerd uninstall --dir "$HOSTS_DIR"; exit' TERM
+              {{- end }}
               {{- if $edge.loginSecret }}
               # Kubernetes replaces the files when the Secret changes.
               while :; do
@@ -135,6 +140,9 @@ spec:
             - --dir={{ $edge.containerd.hostsDir }}
             - --config={{ $edge.containerd.configFile }}
             - --prune
+            {{- if $edge.containerd.noFallback }}
+            - --no-fallback
+            {{- end }}
             {{- range .Values.hostNames }}
             - --own-name={{ . }}
             {{- end }}
