@@ -81,12 +81,22 @@ fn containerd_uses_a_cache_by_its_path() {
 #[test]
 fn podman_uses_a_cache_that_registries_conf_names() {
     let mirror = Mirror::start("quay");
-    // The last table of the recipe is that of the mirror.
-    let text = mirror.recipe("[[registry.mirror]]") + "insecure = true\n";
-    std::fs::write(mirror.sandbox.path("registries.conf"), text).expect("a file");
+    let use_recipe = |word: &str| {
+        let text = mirror.recipe(word).replace("]]\n", "]]\ninsecure = true\n");
+        std::fs::write(mirror.sandbox.path("registries.conf"), text).expect("a file");
+    };
+    use_recipe("[[registry.mirror]]");
     std::fs::write(mirror.sandbox.path("auth.json"), "{}").expect("a file");
-    mirror.sandbox.run("podman", &["pull", "-q", &format!("{}/library/app:v1", mirror.upstream.host())]);
+    let pull = ["pull", "-q", &format!("{}/library/app:v1", mirror.upstream.host())];
+    mirror.sandbox.run("podman", &pull);
     mirror.assert_caches("quay/library/app");
+
+    // After a recall, podman goes past a mirror, but not past the location of the second recipe.
+    let recall = ["recall", "add", &mirror.digest, "--reason", "steals-tokens", "--yes"];
+    assert!(run_shoal(&mirror.node, &recall).status.success());
+    mirror.sandbox.run("podman", &pull);
+    use_recipe("prefix = ");
+    assert!(mirror.sandbox.run_refused("podman", &pull).contains("steals-tokens"));
 }
 
 #[test]
