@@ -16,7 +16,8 @@ pub const COOL_DOWN_SECONDS: RangeInclusive<u64> = 3600..=90 * 24 * 3600;
 pub const MAX_DAILY_DELETIONS: u32 = 100;
 /// Ends the messages about refusals, which a client of a mirror can avoid.
 pub const FALLBACK_ADVICE: &str = "clients that use Shoal as a mirror ask upstream after a refusal: prevent that with \
-     `shoal edge containerd install --no-fallback`, and for other clients with a firewall";
+     `shoal edge containerd install --no-fallback`, for podman and CRI-O with a `location` in registries.conf, and \
+     for docker with a firewall";
 
 /// Handling, in a cool-down, of a tag that has no older image, and of a digest that is not cached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Display, Serialize, Deserialize, JsonSchema)]
