@@ -105,6 +105,65 @@ fn a_teams_robot_outlasts_its_maker_and_stays_within_the_team() {
 }
 
 #[test]
+fn a_lead_sets_patterns_within_her_team_and_sees_each_rule_of_a_repository() {
+    let teams = Teams::start();
+    let dev = create_user(&teams.0, DEFAULT_ACCOUNT, "dev");
+    for line in [
+        "repo update * --immutable-tags --tag rc*",
+        "gate set pay/* --severity high --mode warn",
+        "quota set bytes 1GiB --repository pay/*",
+    ] {
+        teams.root(line);
+    }
+    for line in [
+        "repo update PATTERN --immutable-tags --tag v* --all-regions",
+        "grant all:users pull PATTERN",
+        "scan on-push PATTERN",
+        "lifecycle set PATTERN --keep-last 7 --yes",
+    ] {
+        teams.run("ann", &line.replace("PATTERN", "pay/*"));
+        teams.assert_refused("ann", &line.replace("PATTERN", "secret/*"), "");
+    }
+    teams.assert_refused("ann", "repo update * --mutable-tags", "pay/*");
+    teams.assert_refused("ann", "grant all:users push pay/*", "only get pull");
+    teams.0.root().push_image("pay/later", "v1");
+    let status = |client: &Client, name: &str| client.get(format!("/v2/{name}/manifests/v1")).send().status;
+    assert_eq!(
+        [status(&dev, "pay/later"), status(&dev, "secret/api"), status(&teams.0.anonymous(), "pay/later")],
+        [200, 403, 401]
+    );
+    assert!(teams.run("ann", "grants").contains("all:users"));
+
+    let rows = |user| {
+        let shown = teams.run(user, "repo show pay/later");
+        Vec::from_iter(shown.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" "))).join("\n")
+    };
+    let shown = rows("ann");
+    for row in [
+        "immutable * only local the tags rc*",
+        "immutable pay/* all the tags v*",
+        "gate pay/* only local only warns",
+        "retention pay/* only local",
+        "quota pay/* only local bytes: 1",
+        "scanning pay/* only local after each push",
+        "pull pay/* all all:users has pull",
+        "pull pay/* all group/leads has admin",
+    ] {
+        assert!(shown.contains(row), "{row} is not in:\n{shown}");
+    }
+    let shown = rows("dev");
+    assert!(
+        shown.contains("the tags v*") && !shown.contains("leads") && shown.contains("kinds: gate, retention"),
+        "{shown}"
+    );
+
+    teams.run("ann", "revoke all:users pull pay/*");
+    assert_eq!(status(&dev, "pay/later"), 403);
+    teams.run("ann", "repo update pay/* --mutable-tags");
+    teams.0.root().push_image("pay/later", "v1");
+}
+
+#[test]
 fn a_transfer_never_widens_a_robot_beyond_its_team() {
     let teams = Teams::start();
     teams.root("grant ann pull secret/*");

@@ -6,6 +6,7 @@
 mod findings;
 mod keyless;
 mod managed;
+mod protections;
 mod signatures;
 
 use serde_json::{Value, json};

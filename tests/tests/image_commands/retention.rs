@@ -18,6 +18,25 @@ fn clean(node: &Server, repository: &str, rules: &[&str]) -> String {
 }
 
 #[test]
+fn a_wider_pattern_leaves_the_repositories_of_a_closer_one_alone() {
+    let node = node();
+    let set =
+        |name: &str, count: &str| run(&node, &["lifecycle", "set", name, "--keep-last", count, "--yes"]);
+    let kept = |name: &str| {
+        json(&node, &["lifecycle", "show", name])["rules"][0]["selection"]["countNumber"].clone()
+    };
+    for name in ["team/app", "team/base/debian"] {
+        node.root().push_image(name, "v1");
+    }
+    set("team/base/*", "100");
+    set("team/*", "5");
+    node.root().push_image("team/base/later", "v1");
+    assert_eq!(["team/app", "team/base/debian", "team/base/later"].map(kept), [5, 100, 100]);
+    set("team/base/debian", "7");
+    assert_eq!(kept("team/base/debian"), 7);
+}
+
+#[test]
 fn a_release_only_loses_the_tag_of_its_pull_request_unless_a_document_of_ecr_decides() {
     let node = node();
     let root = node.root();

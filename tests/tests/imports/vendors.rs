@@ -154,7 +154,7 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
             "does not list this robot",
             "only bcrypt",
             "name is reserved",
-            "is public",
+            "pull for all:anonymous",
             "Nothing was changed",
         ],
     );
@@ -191,10 +191,11 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
     {
         assert_eq!(status(&client, "GET", ""), 401);
     }
-    alice.push_image("team/infra/app", "release-1");
-    alice
-        .put_manifest("team/infra/app", "release-1", media_type::IMAGE, &images[0].manifest)
-        .assert_status(400);
+    for repository in ["team/infra/app", "team/later"] {
+        let [_, other] = ["release-1", "v11"].map(|tag| alice.push_image(repository, tag));
+        alice.put_manifest(repository, "release-1", media_type::IMAGE, &other.manifest).assert_status(400);
+    }
+    assert_has(&run(&node, "repo show team/later"), &["the tags release-*", "retention"]);
     assert_eq!(status(&alice, "DELETE", "team/infra/app/manifests/v9"), 403);
     assert_has(&run(&node, "cache list"), &["hub"]);
     assert_has(&run(&node, "gate list"), &["hub/*", "HIGH"]);

@@ -334,6 +334,16 @@ impl<'a> Case<'a> {
     }
 
     fn set_immutable(&self, repo: Repo, is_on: bool) -> anyhow::Result<()> {
+        if repo == Repo::Prod {
+            let pattern = format!("*{}", self.content.repository(repo));
+            return match is_on {
+                true => self.set(
+                    "repositories/immutable-tags",
+                    &json!({"pattern": pattern, "tags": [Tag::Release.name()]}),
+                ),
+                false => self.set("repositories/immutable-tags/remove", &json!({"pattern": pattern})),
+            };
+        }
         let mut input =
             json!({"repositoryName": self.content.repository(repo), "imageTagMutability": "MUTABLE"});
         if is_on {

@@ -209,7 +209,7 @@ pub(crate) enum Step {
     Gate(Repo, bool),
     /// Sets or removes a quota of bytes. It leaves a cache room for its largest image, and other repositories none.
     Quota(Repo, bool),
-    /// Makes the tag `release` immutable, or mutable again.
+    /// Makes the tag `release` immutable, or mutable again. For [`Repo::Prod`] a pattern does that, which outlasts it.
     Immutable(Repo, bool),
     /// Sets or removes a prefetch rule for one tag, which lifecycle rules must respect.
     KeepAtEdge(Repo, Tag, bool),

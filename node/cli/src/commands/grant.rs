@@ -58,7 +58,7 @@ enum Target {
 }
 
 fn target(text: &str) -> Result<Target, String> {
-    if !is_workload(text) {
+    if text.starts_with("all:") || !is_workload(text) {
         return text.parse().map(Target::Principal).map_err(|error| error.to_string());
     }
     let request = WorkloadRequest { name: text.to_owned(), ..WorkloadRequest::default() };

@@ -89,6 +89,10 @@ fn denied(frame: Frame, missing: &MissingPermission) -> Response {
     let MissingPermission { caller, resource, denial, .. } = missing;
     let (hint, command) = match &denial.cause {
         DenialCause::MissingGrant(command) => ("An administrator gives it to you with", command.clone()),
+        DenialCause::ImmutableTag => (
+            "A pattern makes the tag immutable, so you also need admin. This command lists the patterns",
+            "shoal repo show '*'".to_owned(),
+        ),
         _ => (
             "This command shows an administrator why you do not have it",
             policy_test(caller, &denial.action, resource),

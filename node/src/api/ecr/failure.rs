@@ -48,12 +48,13 @@ pub(super) fn operation_failure(
         Error::Denied(missing) => {
             let failure = Failure::access_denied(&missing.caller, &missing.denial.action, &missing.resource);
             match &missing.denial.cause {
-                DenialCause::MissingGrant(_) | DenialCause::DeniedTags | DenialCause::ExplicitDeny => {
-                    Failure::new(
-                        Exception::AccessDenied,
-                        format!("{} because {}", failure.message(), missing.denial),
-                    )
-                }
+                DenialCause::MissingGrant(_)
+                | DenialCause::DeniedTags
+                | DenialCause::ImmutableTag
+                | DenialCause::ExplicitDeny => Failure::new(
+                    Exception::AccessDenied,
+                    format!("{} because {}", failure.message(), missing.denial),
+                ),
                 _ => failure,
             }
         }

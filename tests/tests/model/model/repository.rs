@@ -85,10 +85,10 @@ impl Repository {
             Operation::Expire(_, rule) => {
                 self.expiring(rule, recalled).into_iter().for_each(|image| self.move_to_trash(image));
             }
-            Operation::DeleteRepository(_) => {
+            Operation::DeleteRepository(repo) => {
                 self.images.clone().into_iter().for_each(|image| self.remove(image));
                 self.trash.clear();
-                self.is_release_immutable = false;
+                self.is_release_immutable &= repo == Repo::Prod;
             }
             _ => {}
         }

@@ -13,6 +13,7 @@ use proto::bundle::{
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
+use proto::settings::matches_wildcards;
 use serde_json::{Value, json};
 
 use super::collect::{ImageCollector, ImageReference};
@@ -178,7 +179,8 @@ fn collect<'a>(
             Ok(name) => vec![name],
             Err(_) => registry.repositories()?,
         };
-        let matching: Vec<_> = found.into_iter().filter(|name| pattern.matches(name)).collect();
+        let matching: Vec<_> =
+            found.into_iter().filter(|name| matches_wildcards(pattern.as_str(), name.as_str())).collect();
         if matching.is_empty() {
             return Err(not_found(pattern));
         }

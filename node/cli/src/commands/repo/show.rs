@@ -2,11 +2,11 @@
 
 use proto::admin::repositories::RepositoryInfo;
 use proto::admin::rules::{AppliedRule, AppliedRules, ImmutablePattern, ImmutablePatterns, RuleKind};
+use proto::grant::GrantPattern;
 use proto::immutable_tags::describe_tags;
 use proto::settings::TagMutability;
 use serde::Serialize;
 
-use super::update::parse_pattern;
 use crate::client::ClientError;
 use crate::commands::registry_args::RepositoryArgs;
 use crate::output::{bytes, columns, format_time, or_dash, pairs, render, warn};
@@ -35,6 +35,10 @@ pub(super) fn run(RepositoryArgs { repository: name, args }: &RepositoryArgs) ->
         AppliedRules { rules: Vec::new(), hidden: RuleKind::ALL.to_vec() }
     });
     Ok(render(args.options.output, &Shown { repository, applied }, describe))
+}
+
+pub(super) fn parse_pattern(text: &str) -> Result<GrantPattern, ClientError> {
+    text.parse::<GrantPattern>().map_err(|error| ClientError::refused(error.to_string()))
 }
 
 pub(super) fn patterns_table(all: &ImmutablePatterns) -> String {

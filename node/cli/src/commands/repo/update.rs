@@ -3,12 +3,11 @@
 use proto::admin::repositories::{RepositoryInfo, TagMutabilityRequest};
 use proto::admin::rules::{ImmutablePatterns, NewImmutablePattern};
 use proto::admin::setting::Changed;
-use proto::grant::GrantPattern;
 use proto::immutable_tags::describe_tags;
 use proto::settings::{TagFilter, TagMutability};
 use serde_json::json;
 
-use super::show::patterns_table;
+use super::show::{parse_pattern, patterns_table};
 use crate::client::ClientError;
 use crate::commands::registry_args::RegistryArgs;
 use crate::commands::setting::ChangeArgs;
@@ -76,8 +75,4 @@ impl UpdateArgs {
             false => format!("the tags of {name} can move from now on\n"),
         }))
     }
-}
-
-pub(super) fn parse_pattern(text: &str) -> Result<GrantPattern, ClientError> {
-    text.parse::<GrantPattern>().map_err(|error| ClientError::refused(error.to_string()))
 }

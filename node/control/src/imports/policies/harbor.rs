@@ -256,6 +256,42 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_rules_for_the_whole_project_become_patterns() {
+        let rule = |template: &str, repositories: &str, tags: &str| {
+            json!({
+                "template": template, "params": {template: 2},
+                "tag_selectors": [{"kind": "doublestar", "decoration": "matches", "pattern": tags}],
+                "scope_selectors": {"repository": [{"kind": "doublestar", "decoration": "repoMatches", "pattern": repositories}]},
+            })
+        };
+        for (scope, expected, missed) in [
+            ("**", vec!["mutability team/*", "lifecycle team/app", "lifecycle team/*"], 0),
+            ("a*", vec!["mutability team/app", "lifecycle team/app"], 2),
+        ] {
+            let retention = json!({"algorithm": "or", "rules": [rule("latestPushedK", "**", "**")], "trigger": {"settings": {"cron": "0"}}});
+            let settings = ProjectSettings {
+                project: serde_json::from_value(json!({"project_id": 1, "name": "team"})).expect("a project"),
+                members: Vec::new(),
+                retention: serde_json::from_value(retention).expect("a retention"),
+                immutability: serde_json::from_value(json!([rule("immutable_template", scope, "v*")]))
+                    .expect("rules"),
+                allowlist: CveAllowlist::default(),
+                proxied: None,
+            };
+            let import = serde_json::from_value(json!({"url": "https://harbor.example"})).expect("an import");
+            let mut translation = Translation::default();
+            translate(&settings, &["team/app".to_owned()], &import, 0, &mut translation);
+            let settings =
+                translation.settings.iter().map(|(item, setting)| format!("{} {item}", setting.kind().1));
+            assert_eq!(Vec::from_iter(settings), expected);
+            assert_eq!(
+                translation.skipped.iter().filter(|remark| remark.reason.contains("later ones")).count(),
+                missed
+            );
+        }
+    }
+
+    #[test]
     fn exceptions_end_no_later_than_the_allowlist() {
         let translate = |expires_at: Option<i64>, second: &str| {
             let list = json!({"expires_at": expires_at, "items": [{"cve_id": "CVE-1"}, {"cve_id": second}]});
