@@ -37,11 +37,19 @@ impl SigningRules {
 
     /// Returns the ARNs of the signing profiles for a repository, without duplicates. A rule without filters applies to
     /// all repositories.
-    pub fn profiles(&self, name: &RepositoryName) -> Vec<&str> {
+    ///
+    /// `cache` is the prefix of the cache that has fetched the image, if one has. Anybody who may pull can make it fetch any
+    /// public image, so only the filters count that begin with this prefix or have no wildcard.
+    pub fn profiles(&self, name: &RepositoryName, cache: Option<&str>) -> Vec<&str> {
+        let names_cache = |filter: &str, prefix: &str| {
+            !filter.contains('*') || filter.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'))
+        };
+        let matches = |Filter { filter }: &Filter| {
+            matches_wildcards(filter, name.as_str()) && cache.is_none_or(|prefix| names_cache(filter, prefix))
+        };
         let applies = |rule: &&Rule| {
-            let mut filters = rule.repository_filters.iter();
-            rule.repository_filters.is_empty()
-                || filters.any(|filter| matches_wildcards(&filter.filter, name.as_str()))
+            (rule.repository_filters.is_empty() && cache.is_none())
+                || rule.repository_filters.iter().any(matches)
         };
         let rules = self.signing_configuration.rules.iter().filter(applies);
         let mut profiles: Vec<_> = rules.map(|rule| rule.signing_profile_arn.as_str()).collect();
@@ -61,8 +69,22 @@ mod tests {
             {"signingProfileArn":"prod","repositoryFilters":[{"filter":"prod/*","filterType":"WILDCARD_MATCH"}]},
             {"signingProfileArn":"prod","repositoryFilters":[{"filter":"prod/app","filterType":"WILDCARD_MATCH"}]}]}}"#;
         let rules = SigningRules::read(text).unwrap();
-        assert_eq!(rules.profiles(&"prod/app".parse().unwrap()), ["all", "prod"]);
-        assert_eq!(rules.profiles(&"my/prod/app".parse().unwrap()), ["all"]);
+        assert_eq!(rules.profiles(&"prod/app".parse().unwrap(), None), ["all", "prod"]);
+        assert_eq!(rules.profiles(&"my/prod/app".parse().unwrap(), None), ["all"]);
         assert!(SigningRules::read("{}").is_err());
+    }
+
+    #[test]
+    fn a_fetched_image_is_signed_only_by_the_filters_that_name_its_cache() {
+        let filters = ["*", "*/app", "h*", "hub*", "hub/*", "hub/team/*", "hub/team/app", "quay/*"];
+        let rule = |filter| serde_json::json!({"signingProfileArn": filter, "repositoryFilters": [{"filter": filter}]});
+        let rules =
+            [&filters.map(rule)[..], &[serde_json::json!({"signingProfileArn": "no filter"})]].concat();
+        let text = serde_json::json!({"signingConfiguration": {"rules": rules}}).to_string();
+        let (rules, name) = (SigningRules::read(&text).unwrap(), "hub/team/app".parse().unwrap());
+        assert_eq!(rules.profiles(&name, None).len(), 8);
+        assert_eq!(rules.profiles(&name, Some("hub")), ["hub/*", "hub/team/*", "hub/team/app"]);
+        assert_eq!(rules.profiles(&name, Some("hub/team")), ["hub/team/*", "hub/team/app"]);
+        assert_eq!(rules.profiles(&name, Some(crate::settings::ROOT)), ["hub/team/app"]);
     }
 }

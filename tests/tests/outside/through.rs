@@ -229,6 +229,46 @@ fn signatures_of_a_cached_image_are_listed_and_satisfy_a_gate() {
     }
 }
 
+#[test]
+fn a_fetched_image_and_its_replica_are_signed_only_by_a_rule_that_names_the_cache() {
+    let upstream = Server::start(ServerOptions { anonymous_pull: true, ..ServerOptions::default() });
+    let image = upstream.root().push_image("app", "v1");
+    let ground = Fixture::new(1, &[]);
+    let rule = json!({ "destinations": [{ "region": "eu-west-1", "registryId": "000000000000" }] });
+    ground.call("PutReplicationConfiguration", &json!({ "replicationConfiguration": { "rules": [rule] } }));
+    let (root, key) = (ground.root(0), access_key(ground.node()));
+    let replica = root.with_host_header("000000000000.dkr.ecr.eu-west-1.example");
+    for region in ["local", "eu-west-1"] {
+        let profile = |name: &str| format!("arn:aws:signer:{region}:000000000000:/signing-profiles/{name}");
+        let filters = json!([{ "filter": "named/*", "filterType": "WILDCARD_MATCH" }]);
+        let rules = json!([{ "signingProfileArn": profile("all") },
+            { "signingProfileArn": profile("named"), "repositoryFilters": filters }]);
+        let input = json!({ "signingConfiguration": { "rules": rules } });
+        SigningClient::new(&key)
+            .in_region(region)
+            .call(ground.node().host(), "PutSigningConfiguration", &input)
+            .assert_status(200);
+    }
+    for cache in ["other", "named"] {
+        ground.rule(cache, &upstream.url(), None);
+        root.get(format!("/v2/{cache}/app/manifests/v1")).send().assert_status(200);
+        for blob in [&image.config, &image.layer] {
+            root.get(format!("/v2/{cache}/app/blobs/{}", sha256(blob))).send().assert_status(200);
+        }
+        let name = format!("{cache}/app");
+        wait_until("the replica", CLUSTER_TIMEOUT, || replica.has_manifest(&name, "v1"));
+    }
+    // The signers go through the images in their order. A replica also gets the signatures of its source.
+    let pushed = root.push_image("other/own", "v1");
+    for (client, signers) in [(&root, 1), (&replica, 2)] {
+        for (name, digest) in [("other/own", &pushed.digest), ("named/app", &image.digest)] {
+            wait_until("the signatures", CLUSTER_TIMEOUT, || client.referrers(name, digest).len() >= signers);
+            assert_eq!(client.referrers(name, digest).len(), signers, "{name}");
+        }
+        assert!(client.referrers("other/app", &image.digest).is_empty());
+    }
+}
+
 /// distribution has no referrers API. Its clients store an index under the fallback tag.
 #[test]
 fn referrers_outlive_their_registry_and_an_outage_is_logged_once() {

@@ -3,13 +3,14 @@
 //! Each signing profile has one key. The signatures have cosign's format, so gates and `cosign verify --key` accept
 //! them.
 
+use cluster::StateReader;
 use cluster_core::document::Document as _;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RegistryDocument;
+use cluster_core::record::{RegistryDocument, Source};
 use cluster_core::state;
 use gates::Gates;
 use gates::gate::cosign;
-use gates::gate::gate_input::{is_document, signed_by};
+use gates::gate::gate_input::signed_by;
 use member::secrets::SecretsError;
 use proto::digest::Digest;
 use proto::gate::TrustedKey;
@@ -22,6 +23,7 @@ use proto::signing::SigningRules;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
+use store::cache_rule::cache_prefix_of;
 use store::system_files::attach;
 use store::{ManifestRefusal, OWN_AUTHOR, RegistryError, RegistryResult as Result, Store};
 
@@ -58,16 +60,46 @@ struct StoredKey {
 
 cluster_core::json_document!(StoredKey, SigningKey);
 
-/// Returns the ARNs of the profiles that sign images of a repository.
+/// Returns the ARNs of the profiles that sign an image. `source` has pushed or tagged it. `None`: the source that
+/// brought it first.
 pub(crate) fn signing_profiles(
     store: &Store,
     repository: &RepositoryId,
+    image: &Digest,
+    source: Option<Source>,
 ) -> Result<Vec<String>, SigningError> {
     let id = DocumentId::singleton();
     let found = store.document(&repository.registry, RegistryDocument::Signing, &id)?;
     let Some(found) = found else { return Ok(Vec::new()) };
     let rules = SigningRules::read(&found.text).map_err(|_| SigningError::Unusable)?;
-    Ok(rules.profiles(&repository.name).into_iter().map(str::to_owned).collect())
+    let reader = store.metadata().read_local().map_err(RegistryError::from)?;
+    let cache = fetching_cache(&reader, repository, image, source)?;
+    Ok(rules.profiles(&repository.name, cache.as_deref()).into_iter().map(str::to_owned).collect())
+}
+
+/// Returns the prefix of the cache that has fetched an image, here or in the registry from which it was replicated.
+fn fetching_cache(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    image: &Digest,
+    source: Option<Source>,
+) -> Result<Option<String>> {
+    let source_in = |repository: &RepositoryId| -> Result<Option<Source>> {
+        Ok(state::image::image(reader, repository, image)?.map(|image| image.source()))
+    };
+    let (mut origin, mut source) = (repository.clone(), source.or(source_in(repository)?));
+    if let Some(Source::Replica(Some(registry))) = source {
+        origin.registry = registry;
+        source = source_in(&origin)?;
+    }
+    let prefix = || Ok(cache_prefix_of(reader, &origin)?.map(|prefix| prefix.to_string()));
+    match source {
+        // A cache that was removed gets the empty prefix, which no filter names.
+        Some(Source::Cache(_)) => Ok(Some(prefix()?.unwrap_or_default())),
+        Some(_) => Ok(None),
+        // The cache may have evicted the image since.
+        None => prefix(),
+    }
 }
 
 /// Returns the public keys of all signing profiles of a registry, with their ARNs.
@@ -82,28 +114,28 @@ pub(crate) fn signing_keys(store: &Store, registry_id: &RegistryId) -> Result<Ve
 }
 
 /// Signs a pushed image with every profile that must sign it and has not signed it yet. Signs only what
-/// gates judge: images, and parts that are no documents.
+/// clients verify: images, and parts that are no attestations. For `source`, see [`signing_profiles`].
 pub(crate) async fn sign_pushed(
     gates: &Gates,
     repository: &RepositoryId,
     image: &Digest,
+    source: Option<Source>,
 ) -> Result<(), SigningError> {
-    let profiles = signing_profiles(gates.store(), repository)?;
+    let profiles = signing_profiles(gates.store(), repository, image, source)?;
     if profiles.is_empty() {
         return Ok(());
     }
     // The signature for an earlier event must be visible.
     let reader = gates.store().metadata().read().await.map_err(RegistryError::from)?;
     let role = state::image::role(&reader, repository, image).map_err(RegistryError::from)?;
-    // The layers of a cached attestation may not be here yet, so its types count, too.
     let is_typed = state::image::is_typed(&reader, repository, image).map_err(RegistryError::from)?;
     drop(reader);
-    let is_judged = match role {
+    let is_signed = match role {
         Some(Role::Image) => true,
-        Some(Role::Part) => !is_typed && !is_document(gates, repository, image).await?,
+        Some(Role::Part) => !is_typed,
         Some(Role::Attachment | Role::Leftover) | None => false,
     };
-    if !is_judged {
+    if !is_signed {
         return Ok(());
     }
     let keys = signing_keys(gates.store(), &repository.registry)?;

@@ -27,7 +27,7 @@ pub(crate) async fn sign(
     let (store, job) = (gates.store(), &Job::Signing(registry_id.clone()));
     let letters = DeadLetters { store, job };
     for (repository, digest) in letters.due(is_requested)?.iter().filter_map(image_of) {
-        sign_image(gates, letters, &repository, digest).await?;
+        sign_image(gates, letters, &repository, digest, None).await?;
     }
     let mut events = PendingEvents::new(store.metadata(), job, progress)?;
     while let Some(batch) = events.next().await? {
@@ -39,10 +39,11 @@ pub(crate) async fn sign(
             };
             // A signature would vouch for an image that nobody has pushed here.
             let image = state::image::image(&store.metadata().read_local()?, &event.repository, &digest)?;
-            if matches!(event.source.or(image.map(|image| image.source())), Some(Source::Import(_))) {
+            let source = event.source.or(image.map(|image| image.source()));
+            if matches!(source, Some(Source::Import(_))) {
                 continue;
             }
-            if let Err(error) = sign_image(gates, letters, &event.repository, digest).await {
+            if let Err(error) = sign_image(gates, letters, &event.repository, digest, source).await {
                 events.mark_processed(number - 1).await?;
                 return Err(error);
             }
@@ -57,8 +58,9 @@ async fn sign_image(
     letters: DeadLetters<'_>,
     repository: &RepositoryId,
     digest: Digest,
+    source: Option<Source>,
 ) -> Result<(), JobError> {
-    let setback = match signer::sign_pushed(gates, repository, &digest).await {
+    let setback = match signer::sign_pushed(gates, repository, &digest, source).await {
         Ok(()) => None,
         Err(error @ (SigningError::Refused(_) | SigningError::Registry(RegistryError::OverQuota(_)))) => {
             Some((Retry::Soon, error_chain(&error)))

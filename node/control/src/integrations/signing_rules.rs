@@ -113,7 +113,8 @@ pub async fn signatures(
         signed_by(gates, repository, &digest, &signer::signing_keys(gates.store(), &repository.registry)?)
             .await;
     let signed = signed.map_err(unreadable)?;
-    let mut pending = signer::signing_profiles(gates.store(), repository).map_err(unreadable)?;
+    let mut pending =
+        signer::signing_profiles(gates.store(), repository, &digest, None).map_err(unreadable)?;
     pending.retain(|profile| is_pending && !signed.contains(profile));
     Ok(Signatures { digest, signed, pending, failure })
 }
