@@ -105,7 +105,7 @@ const ATTESTATION: Row =
 const COSIGN_3: Row = referrer("bundle", Layers(EMPTY, &[BUNDLE]));
 
 /// Each row comes after those that it names.
-const SHAPES: [(&str, &[Row]); 17] = [
+const SHAPES: [(&str, &[Row]); 18] = [
     (
         "docker-list",
         &[part("amd64", DockerImage), part("arm64", DockerImage), image(DockerList(&["amd64", "arm64"]))],
@@ -130,6 +130,10 @@ const SHAPES: [(&str, &[Row]); 17] = [
         ))],
     ),
     ("artifact", &[image(Layers(EMPTY, &["application/x.settings+json"]))]),
+    (
+        "listed-artifact",
+        &[part("settings", Layers(EMPTY, &["application/x.settings+json"])), image(Index(&["settings"]))],
+    ),
     ("own-digest", &[Row { tag: Some("@image"), ..PLAIN }]),
     (
         "nydus",

@@ -330,7 +330,7 @@ fn an_image_that_docker_runs_despite_its_media_types_is_no_artifact() {
         manifest["config"]["mediaType"] = kind.into();
         manifest["layers"][0]["mediaType"] = "application/octet-stream".into();
         root.put_image("prod/app", tag, &json_bytes(&manifest));
-        wait_for_refusal(&puller, "prod/app", tag, Some("cannot be scanned"));
+        wait_for_refusal(&puller, "prod/app", tag, Some(VULNERABILITY));
     }
 }
 

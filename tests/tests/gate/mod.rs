@@ -3,6 +3,7 @@
 //!
 //! The tests use a package that exists in no distribution, and an advisory about it.
 
+mod artifacts;
 mod findings;
 mod keyless;
 mod managed;

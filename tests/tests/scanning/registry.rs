@@ -263,7 +263,11 @@ fn an_index_shows_the_images_of_its_platforms() {
         child["platform"] = json!({"os": os, "architecture": architecture});
         child
     };
-    let built_by = child("arm", "unknown", "unknown");
+    root.push_blob(REPOSITORY, b"{}");
+    let mut provenance = tests::content::image(b"{}", &[b"{}"]);
+    provenance["layers"][0]["mediaType"] = json!("application/vnd.in-toto+json");
+    root.put_image(REPOSITORY, "provenance", &json_bytes(&provenance));
+    let built_by = child("provenance", "unknown", "unknown");
     let put = |tag: &str, children: &[Value]| {
         let index = json_bytes(&index(children));
         root.put_manifest(REPOSITORY, tag, media_type::INDEX, &index).assert_status(201);

@@ -9,14 +9,14 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job};
 use cluster_core::state;
 use futures::StreamExt as _;
-use gates::gate::gate_input::is_document;
-use gates::scan::images_of;
+use gates::scan::{can_run, images_of};
 use proto::admin::event::EventInfo;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::role::Role;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
+use store::stored_manifest::stored_manifest;
 use store::tagged_images::TaggedImage;
 
 use super::export::selected_images;
@@ -165,7 +165,8 @@ impl ExternalScan<'_> {
         media_type: &str,
     ) -> Result<(), JobError> {
         let store = self.context.images.store();
-        if is_document(self.context.images.gates(), repository, digest).await? {
+        let Some(stored) = stored_manifest(store, repository, digest)? else { return Ok(()) };
+        if can_run(self.context.images.gates(), repository, &stored.parse()?).await? == Some(false) {
             return Ok(());
         }
         let index = store.metadata().applied_index();

@@ -5,16 +5,14 @@ use std::sync::Arc;
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, TryStreamExt as _};
 use gates::gate::cosign;
-use gates::gate::gate_input::MAX_DOCUMENTS_SIZE;
 use gates::gate::subject::signature_manifests;
-use gates::scan::is_image;
+use gates::scan::runnable::Runs;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 use proto::name::Reference;
 use proto::upstream::Upstream;
 use store::Store;
-use store::configuration::configuration_of;
 use store::error::Result;
 use store::pull::read_manifest;
 use upstream::read::fetch_tag;
@@ -23,6 +21,8 @@ use upstream::rest::fetch_layers;
 use upstream::{UpstreamError, Upstreams, Withdrawals};
 
 const MAX_CONCURRENT_SIGNATURES: usize = 4;
+/// Largest artifact for whose layers a client waits, in bytes. BuildKit allows attestations of 40 MiB.
+const MAX_DOCUMENTS_SIZE: u64 = 64 << 20;
 
 /// Fetches the signatures of an image with their layers: its referrers, and the tag that cosign's version 2 uses.
 #[boxed]
@@ -54,7 +54,7 @@ async fn gate_documents(store: &Store, repository: &RepositoryId, image: &Digest
         && let Ok(manifest) = Manifest::parse(Some(&found.media_type), &content)
     {
         let size = manifest.blobs.iter().fold(0_u64, |sum, blob| sum.saturating_add(blob.size));
-        let is_artifact = !is_image(&manifest) || configuration_of(&manifest).is_none();
+        let is_artifact = Runs::of(&manifest) != Runs::Always;
         documents.extend((is_artifact && size <= MAX_DOCUMENTS_SIZE).then_some(*image));
     }
     Ok(documents)

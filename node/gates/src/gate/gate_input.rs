@@ -9,9 +9,9 @@ use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::gate::{Gate, SignatureCondition, TrustedKey};
+use proto::manifest::Manifest;
 use proto::role::Role;
 use runtime::telemetry::log::error_chain;
-use store::configuration::configuration_of;
 use store::error::{RegistryError, Result};
 use store::pull::read_whole;
 use store::stored_manifest::stored_manifest;
@@ -19,12 +19,13 @@ use tokio::time::Instant;
 
 use super::cosign::{Artifact, Layer};
 use super::decision::{GateInput, ScanResult};
-use super::document::LayerContent;
 use super::signers::Signers;
 use super::subject::{Image, ScanProgress, Subject, own_signatures};
 use crate::Gates;
 use crate::scan::advisory_store::advisories;
-use crate::scan::is_image;
+use crate::scan::can_run;
+use crate::scan::layer::read_start;
+use crate::scan::runnable::{LayerContent, Runs, is_typed_as_file_system};
 
 /// Maximum time for the scan results of all images together.
 const SCAN_RESULT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,11 +35,6 @@ const SIGNATURES_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_SIGNATURES: usize = 200;
 /// Largest signature that is read, in bytes.
 const MAX_SIGNATURE_SIZE: u64 = 1 << 20;
-/// Maximum size of the documents in an artifact, in bytes.
-pub const MAX_DOCUMENTS_SIZE: u64 = 16 << 20;
-/// Further media types that docker accepts for the configuration of an image (`defaultImageTypes` in moby).
-const LOOSE_CONFIGURATION_TYPES: [&str; 4] =
-    ["application/octet-stream", "application/json", "text/html", ""];
 
 /// Scans and signatures of an image.
 #[derive(Default)]
@@ -50,20 +46,8 @@ pub(super) struct CollectedInput {
     pub(super) is_cacheable: bool,
 }
 
-/// Kinds of manifests that gates distinguish.
-enum ManifestKind {
-    /// An image with layers of files.
-    Image,
-    /// Only documents, such as signatures or bills of materials. They cannot be run.
-    Documents,
-    /// Neither an image nor documents, such as a Helm chart.
-    Artifact,
-    /// An image with layers of unknown types.
-    UnknownLayers,
-}
-
-/// Collects the input of `gate`. `None`: the manifest is no image and contains only documents, so gates do not apply to
-/// it.
+/// Collects the input of `gate`. `None`: the manifest is attached and contains only documents, as signatures do, so gates
+/// do not apply to it.
 pub(super) async fn collect(
     gates: &Gates,
     repository: &RepositoryId,
@@ -72,33 +56,30 @@ pub(super) async fn collect(
 ) -> Result<Option<CollectedInput>> {
     let mut reader = ImageReader::new(gates, repository);
     let mut input = GateInput { digests: related.digests.clone(), ..GateInput::default() };
-    let (mut unscanned, mut is_exempt) = (Vec::new(), related.role != Role::Image || !gate.uses_roles);
-    let widest = if related.role == Role::Image { LayerContent::Json } else { LayerContent::Text };
+    let mut is_exempt = gate.signatures.is_some() && (related.is_attached || !gate.uses_roles);
+    let mut unscanned = Vec::new();
     for image in &contents.images {
-        // The kinds of the rest decide nothing, and an edge that is cut off may lack the layers that tell them.
+        // The rest decides nothing, and an edge that is cut off may lack its layers.
         if gate.scan.is_none() && !is_exempt {
             break;
         }
-        let kind = reader.manifest_kind(&image.digest, widest).await?;
+        let stored = stored_manifest(gates.store(), repository, &image.digest)?;
+        let manifest = stored.ok_or(RegistryError::Unexpected)?.parse()?;
+        is_exempt = is_exempt && reader.has_only_documents(&manifest, related.role).await?;
+        if is_exempt || gate.scan.is_none() || !reader.may_run(&manifest).await? {
+            continue;
+        }
         let mut needs_scan = image.scan_progress == ScanProgress::Never;
-        is_exempt &= matches!(kind, ManifestKind::Documents);
-        let scan = match kind {
-            ManifestKind::Documents | ManifestKind::Artifact => continue,
-            ManifestKind::UnknownLayers => {
-                ScanResult::Unavailable("the image has layers of a type that cannot be scanned".to_owned())
+        let scan = match reader.scan_result(image).await {
+            Ok(scan) => scan,
+            Err(error) => {
+                reader.is_cacheable = false;
+                // After an upgrade, all layers may have to be read again, which takes longer than a pull waits.
+                needs_scan = true;
+                tracing::warn!(%repository, digest = %image.digest, reason = %error_chain(&error), "cannot read the findings of an image");
+                let reason = "the findings of the image cannot be read at the moment";
+                ScanResult::Unavailable(reason.to_owned())
             }
-            ManifestKind::Image if gate.scan.is_none() => continue,
-            ManifestKind::Image => match reader.scan_result(image).await {
-                Ok(scan) => scan,
-                Err(error) => {
-                    reader.is_cacheable = false;
-                    // After an upgrade, all layers may have to be read again, which takes longer than a pull waits.
-                    needs_scan = true;
-                    tracing::warn!(%repository, digest = %image.digest, reason = %error_chain(&error), "cannot read the findings of an image");
-                    let reason = "the findings of the image cannot be read at the moment";
-                    ScanResult::Unavailable(reason.to_owned())
-                }
-            },
         };
         input.scans.push((image.digest, scan));
         unscanned.extend(needs_scan.then_some(image.digest));
@@ -137,16 +118,6 @@ pub async fn signed_by(
     let condition = SignatureCondition { keys: keys.to_vec(), ..SignatureCondition::default() };
     let signatures = [own_signatures(&gates.store().metadata().read_local()?, repository, image)?];
     Ok(ImageReader::new(gates, repository).signers(&signatures, &[*image].into(), &condition).await?.names)
-}
-
-/// Whether the manifest contains only documents, as signatures do. False for an index.
-#[boxed]
-pub async fn is_document(gates: &Gates, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
-    let is_index = state::manifest::manifest(&gates.store().metadata().read_local()?, repository, digest)?
-        .is_some_and(|record| record.is_index());
-    let mut reader = ImageReader::new(gates, repository);
-    Ok(!is_index
-        && matches!(reader.manifest_kind(digest, LayerContent::Text).await?, ManifestKind::Documents))
 }
 
 /// Reads the images of a repository for one decision.
@@ -195,34 +166,31 @@ impl<'a> ImageReader<'a> {
         }
     }
 
-    /// Layers up to the kind `widest` count as documents.
-    async fn manifest_kind(&mut self, digest: &Digest, widest: LayerContent) -> Result<ManifestKind> {
-        let stored = stored_manifest(self.gates.store(), self.repository, digest)?;
-        let manifest = stored.ok_or(RegistryError::Unexpected)?.parse()?;
-        // `oras attach` types every file as a layer of an image, unless it is told otherwise.
-        if is_image(&manifest) && (widest < LayerContent::Text || configuration_of(&manifest).is_some()) {
-            return Ok(ManifestKind::Image);
-        }
+    /// True also while a blob that tells is missing.
+    async fn may_run(&mut self, manifest: &Manifest) -> Result<bool> {
+        let runs = can_run(self.gates, self.repository, manifest).await?;
+        self.is_cacheable &= runs.is_some();
+        Ok(runs != Some(false))
+    }
+
+    /// Whether all layers are text. `role` is that of the manifest that is pulled.
+    async fn has_only_documents(&mut self, manifest: &Manifest, role: Role) -> Result<bool> {
         let layers = manifest.blobs.get(1..).unwrap_or_default();
-        let bytes = layers.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.size));
-        let mut is_document = bytes <= MAX_DOCUMENTS_SIZE;
-        for layer in layers {
-            is_document = is_document
-                && self
-                    .read(&layer.digest)
-                    .await?
-                    .is_some_and(|content| LayerContent::of(&content) <= widest);
+        // Only gates from before format level 15 exempt an image, and only for JSON that is not typed as a file system.
+        let widest = if role == Role::Image { LayerContent::Json } else { LayerContent::Text };
+        if Runs::of(manifest) == Runs::Always
+            || (role == Role::Image && layers.iter().any(is_typed_as_file_system))
+        {
+            return Ok(false);
         }
-        let is_loosely_typed = manifest
-            .blobs
-            .first()
-            .is_some_and(|config| LOOSE_CONFIGURATION_TYPES.contains(&config.media_type.as_str()));
-        Ok(match (is_document, is_loosely_typed || configuration_of(&manifest).is_some()) {
-            (true, _) => ManifestKind::Documents,
-            _ if is_image(&manifest) => ManifestKind::Image,
-            (false, true) => ManifestKind::UnknownLayers,
-            (false, false) => ManifestKind::Artifact,
-        })
+        for layer in layers {
+            let start = read_start(self.gates.store(), self.repository, &layer.digest).await?;
+            self.is_cacheable &= start.is_some();
+            if start.is_none_or(|start| LayerContent::of(&start) > widest) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Checks which of `signatures` are about one of `digests`.

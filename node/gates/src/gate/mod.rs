@@ -6,7 +6,6 @@
 
 pub mod cosign;
 mod decision;
-mod document;
 pub mod gate_input;
 mod images_with_blob;
 mod key;

@@ -11,7 +11,7 @@ use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
 use cluster_core::state;
-use cluster_core::state::image::pulled_images;
+use cluster_core::state::image::{Relations, pulled_images};
 use proto::digest::{Algorithm, Digest, Hasher};
 use proto::role::Role;
 use store::attachments::attached_artifacts;
@@ -50,6 +50,9 @@ pub(super) struct Contents {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Related {
     pub(super) role: Role,
+    /// Whether it describes another manifest, by its subject or its types, and has no tag of its own. An index that lists
+    /// it, or once did, changes nothing about this.
+    pub(super) is_attached: bool,
     /// Digests for which exceptions and signatures apply: the image's own, and those of the indexes above it.
     pub(super) digests: BTreeSet<Digest>,
     /// Manifests that may contain signatures, for each of `digests` that has any.
@@ -137,8 +140,13 @@ impl Related {
         for image in &contents.images {
             documents.extend(vex_documents(reader, repository, &image.digest)?);
         }
-        let role = state::image::role(reader, repository, &contents.digest)?.unwrap_or_default();
-        Ok(Self { role, digests, signatures, vex_documents: documents })
+        let Relations { role, named_subjects, .. } =
+            state::image::relations(reader, repository, &contents.digest)?.unwrap_or_default();
+        let is_attached = role != Role::Image
+            && (named_subjects > 0
+                || state::image::is_typed(reader, repository, &contents.digest)?
+                || state::image::is_list(reader, repository, &contents.digest)?);
+        Ok(Self { role, is_attached, digests, signatures, vex_documents: documents })
     }
 }
 

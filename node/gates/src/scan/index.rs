@@ -12,8 +12,10 @@ use proto::platform::Platform;
 use serde::Deserialize;
 use serde_json::Value;
 use store::error::{RefusableResult, RegistryError, Result};
+use store::stored_manifest::StoredManifest;
 
 use super::ScanError;
+use super::runnable::Runs;
 
 /// Maximum number of images in an index. Larger indexes are not scanned.
 const MAX_IMAGES: usize = 100;
@@ -43,23 +45,34 @@ struct Entry {
 }
 
 impl Entry {
-    /// Returns `None` for an attestation, which `docker buildx` adds with an unknown platform.
     fn image(&self) -> Option<PlatformImage> {
         let parts = ["os", "architecture", "variant"].map(|part| self.platform[part].as_str());
-        if parts[0] == Some("unknown") {
-            return None;
-        }
         let platform = parts.into_iter().flatten().collect::<Vec<_>>().join("/");
         Some(PlatformImage { platform, digest: self.digest.parse().ok()? })
     }
 }
 
+impl PlatformImage {
+    /// `docker buildx` lists its attestations with an unknown platform.
+    fn is_listed_as_attestation(&self) -> bool {
+        self.platform.split('/').next() == Some("unknown")
+    }
+}
+
 /// Returns the first `limit` images of an index, without duplicates. `None`: the content is no index.
 pub fn named_images(content: &[u8], limit: usize) -> Option<Vec<PlatformImage>> {
+    entries_where(content, limit, |image| !image.is_listed_as_attestation())
+}
+
+fn entries_where(
+    content: &[u8],
+    limit: usize,
+    keep: impl FnMut(&PlatformImage) -> bool,
+) -> Option<Vec<PlatformImage>> {
     let index: Index = serde_json::from_slice(content).ok()?;
     let mut known = BTreeSet::new();
-    let named = index.manifests.iter().filter_map(Entry::image).filter(|image| known.insert(image.digest));
-    Some(named.take(limit).collect())
+    let named = index.manifests.iter().filter_map(Entry::image).filter(keep);
+    Some(named.filter(|image| known.insert(image.digest)).take(limit).collect())
 }
 
 /// Returns the images of an index that are in the repository, in the index's order. Nested indexes are left out. For an
@@ -76,7 +89,15 @@ pub fn images_of(
         return Ok(Ok(vec![PlatformImage { platform: String::new(), digest: *digest }]));
     }
     let content = state::manifest::manifest_content(reader, repository, digest)?.unwrap_or_default();
-    let named = named_images(&content, MAX_IMAGES + 1).ok_or(RegistryError::Unexpected)?;
+    // Clients can pull an image whatever its platform is called. One that cannot be read here fails below.
+    let is_image = |image: &PlatformImage| {
+        let runs =
+            |stored: StoredManifest| stored.parse().is_ok_and(|manifest| Runs::of(&manifest) == Runs::Always);
+        !image.is_listed_as_attestation()
+            || StoredManifest::read(reader, repository, &image.digest)
+                .map_or(true, |stored| stored.is_some_and(runs))
+    };
+    let named = entries_where(&content, MAX_IMAGES + 1, is_image).ok_or(RegistryError::Unexpected)?;
     if named.len() > MAX_IMAGES {
         return Ok(Err(ScanError::TooLarge));
     }
@@ -122,8 +143,8 @@ mod tests {
     fn statements_of_who_built_an_image_are_none_and_odd_platforms_do_no_harm() {
         let digest = format!("sha256:{}", "a".repeat(64));
         let platform = |platform: &str| {
-            let entry = format!(r#"{{"digest":"{digest}"{platform}}}"#);
-            serde_json::from_str::<Entry>(&entry).unwrap().image().map(|image| image.platform)
+            let index = format!(r#"{{"manifests":[{{"digest":"{digest}"{platform}}}]}}"#);
+            named_images(index.as_bytes(), 1).unwrap().pop().map(|image| image.platform)
         };
         for (text, expected) in [
             (r#","platform":{"os":"linux","architecture":"amd64"}"#, Some("linux/amd64")),

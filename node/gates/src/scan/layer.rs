@@ -15,6 +15,7 @@ use store::pull::open_local;
 use store::system_files::{delete_system_file, read_system_file, store_system_file, system_file_digest};
 use tokio::runtime::Handle;
 
+use super::runnable::START_SIZE;
 use crate::Gates;
 
 /// Name of the system repository with the results.
@@ -70,6 +71,16 @@ pub(super) async fn read_layer(
         store_system_file(gates.store(), REPOSITORY, &name, MEDIA_TYPE, bytes).await?;
     }
     Ok(Some((inventory, size)))
+}
+
+/// Returns the first [`START_SIZE`] bytes of a blob. `None`: the repository does not have it.
+pub(crate) async fn read_start(
+    store: &Store,
+    repository: &RepositoryId,
+    blob: &Digest,
+) -> Result<Option<Vec<u8>>> {
+    let Some(reader) = open_local(store, repository, blob).await? else { return Ok(None) };
+    Ok(Some(reader.read_all(0..reader.size().min(START_SIZE as u64)).await?.concat()))
 }
 
 /// Whether the cluster has a stored result for this layer, by this node's state.

@@ -9,6 +9,7 @@ mod index;
 pub mod layer;
 pub mod remote_scan;
 pub mod rescan;
+pub mod runnable;
 mod status;
 mod vex;
 
@@ -25,11 +26,11 @@ use outgoing::RegistryClient;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::finding::Report;
-use proto::manifest::Manifest;
+use proto::manifest::{Descriptor, Manifest};
 use proto::name::RepositoryName;
 use proto::package::Inventory;
 use scanner::LayerInventory;
-use store::error::{RefusableResult, RegistryError};
+use store::error::{RefusableResult, RegistryError, Result};
 use store::stored_manifest::stored_manifest;
 use tokio::sync::Semaphore;
 
@@ -41,8 +42,9 @@ pub use status::{count_by_severity, counts_by_severity, status, summarize, to_re
 use vex::Statements;
 
 use crate::Gates;
-use crate::scan::layer::read_layer;
-use crate::scan::remote_scan::read_remote_layer;
+use crate::scan::layer::{read_layer, read_start};
+use crate::scan::remote_scan::{read_remote_layer, read_remote_start};
+use crate::scan::runnable::{Runs, is_typed_as_file_system};
 use crate::scan::vex::statements;
 
 pub use vex::vex_documents;
@@ -72,7 +74,7 @@ pub enum ScanError {
     /// The index contains no image that is in the repository.
     #[error("the index contains no images")]
     Index,
-    #[error("UnsupportedImageError: the image has no layers of files")]
+    #[error("UnsupportedImageError: this is no container image, but an artifact or an attestation")]
     Unsupported,
     #[error("the image is too large: at most {} GiB in {MAX_LAYERS} layers are read", MAX_IMAGE_SIZE >> 30)]
     TooLarge,
@@ -168,7 +170,7 @@ async fn inventory_of(
     if manifest.kind.is_index() {
         return Ok(Err(ScanError::Index));
     }
-    if !is_image(manifest) {
+    if can_run_from(gates, manifest, from).await? == Some(false) {
         return Ok(Err(ScanError::Unsupported));
     }
     let layers = &manifest.blobs[1..];
@@ -178,7 +180,14 @@ async fn inventory_of(
         return Ok(Err(ScanError::TooLarge));
     }
     let (mut read, mut kept) = (Vec::new(), 0);
+    let has_file_system = layers.iter().any(is_typed_as_file_system);
     for layer in layers {
+        // Some runtimes unpack such a layer and others skip it, so it must not hide the files of the layers below.
+        if has_file_system && !is_typed_as_file_system(layer) {
+            let reason = format!("the layer {} is not typed like the others", layer.digest);
+            read.push((layer.digest, LayerInventory::unread(reason)));
+            continue;
+        }
         let found = match from {
             LayerSource::Local(repository) => read_layer(gates, repository, &layer.digest).await?,
             LayerSource::Remote(remote, name) => read_remote_layer(remote, name, layer).await?,
@@ -253,11 +262,27 @@ fn today(gates: &Gates) -> String {
     now.split('T').next().unwrap_or_default().to_owned()
 }
 
-/// Whether the manifest has layers of files.
-pub fn is_image(manifest: &Manifest) -> bool {
-    let is_layer = |media_type: &str| {
-        media_type.starts_with("application/vnd.oci.image.layer.")
-            || media_type.starts_with("application/vnd.docker.image.rootfs.")
+/// Whether a runtime can start a manifest; see [`runnable`]. `None`: the repository lacks a blob that tells.
+#[boxed]
+pub async fn can_run(gates: &Gates, repository: &RepositoryId, manifest: &Manifest) -> Result<Option<bool>> {
+    can_run_from(gates, manifest, LayerSource::Local(repository)).await
+}
+
+async fn can_run_from(gates: &Gates, manifest: &Manifest, from: LayerSource<'_>) -> Result<Option<bool>> {
+    let (blobs, test) = match Runs::of(manifest) {
+        Runs::Always => return Ok(Some(true)),
+        Runs::IfAny(blobs, test) => (blobs, test),
+        Runs::Never => return Ok(Some(false)),
     };
-    manifest.blobs.len() > 1 && manifest.blobs[1..].iter().all(|layer| is_layer(&layer.media_type))
+    for Descriptor { digest, .. } in blobs {
+        let start = match from {
+            LayerSource::Local(repository) => read_start(gates.store(), repository, digest).await?,
+            LayerSource::Remote(remote, name) => read_remote_start(remote, name, digest).await?,
+        };
+        let passes = start.map(|start| test.passes(&start));
+        if passes != Some(false) {
+            return Ok(passes);
+        }
+    }
+    Ok(Some(false))
 }

@@ -19,6 +19,7 @@ use store::error::{RefusableResult, RegistryError, Result};
 use tokio::runtime::Handle;
 
 use super::advisory_store::advisories;
+use super::runnable::START_SIZE;
 use super::{LayerSource, ScanError, inventory_of, today};
 use crate::Gates;
 
@@ -57,12 +58,7 @@ pub(super) async fn read_remote_layer(
     name: &RepositoryName,
     layer: &Descriptor,
 ) -> Result<Option<(LayerInventory, usize)>> {
-    let response = match remote.blob(name, &layer.digest, 0).await {
-        Ok((response, _)) => response,
-        Err(RemoteError::NotFound) => return Ok(None),
-        Err(RemoteError::Inaccessible(_)) if !remote.has_login() => return Ok(None),
-        Err(error) => return Err(RegistryError::Remote(error)),
-    };
+    let Some(response) = open(remote, name, &layer.digest).await? else { return Ok(None) };
     let digest = layer.digest;
     let mut source = RemoteLayerReader {
         response,
@@ -80,6 +76,35 @@ pub(super) async fn read_remote_layer(
     };
     let scanned = tokio::task::spawn_blocking(scan).await.map_err(|_| RegistryError::Unexpected)?;
     scanned.map(Some).map_err(RegistryError::Scan)
+}
+
+/// Returns the first [`START_SIZE`] bytes of a blob, unchecked. `None`: the blob does not exist.
+pub(super) async fn read_remote_start(
+    remote: &RegistryClient,
+    name: &RepositoryName,
+    blob: &Digest,
+) -> Result<Option<Vec<u8>>> {
+    let Some(mut response) = open(remote, name, blob).await? else { return Ok(None) };
+    let (mut start, deadline) = (Vec::new(), Instant::now() + LAYER_TIMEOUT);
+    let failed = |error| RegistryError::Scan(scanner::ScanError::Source(error));
+    while start.len() < START_SIZE {
+        if Instant::now() > deadline {
+            return Err(failed(io::Error::other("the blob arrives too slowly")));
+        }
+        let next = response.next().await.map_err(|error| failed(io::Error::other(error)))?;
+        let Some(next) = next else { break };
+        start.extend(next.iter().take(START_SIZE - start.len()));
+    }
+    Ok(Some(start))
+}
+
+async fn open(remote: &RegistryClient, name: &RepositoryName, blob: &Digest) -> Result<Option<HttpResponse>> {
+    match remote.blob(name, blob, 0).await {
+        Ok((response, _)) => Ok(Some(response)),
+        Err(RemoteError::NotFound) => Ok(None),
+        Err(RemoteError::Inaccessible(_)) if !remote.has_login() => Ok(None),
+        Err(error) => Err(RegistryError::Remote(error)),
+    }
 }
 
 /// Reader for a layer that is being fetched. It blocks, so it needs its own thread.
