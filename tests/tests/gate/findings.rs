@@ -145,6 +145,31 @@ fn blobs_of_images_behind_many_newer_ones_get_the_decision_of_their_image() {
 }
 
 #[test]
+fn the_deletion_of_a_refused_image_opens_none_of_its_layers() {
+    let node = Server::start(ServerOptions::default());
+    let (root, puller) = (node.root(), puller(&node));
+    import(&node);
+    let bad = push(&root, "app", "bad", "1.0-1");
+    let layer = blobs(&root, "app", &bad).remove(1);
+    gate(&node, &["set", "app", "--severity", "low"]).expect("a gate");
+    let assert_refused = |client: &Client, words: &str| {
+        let answer = client.get(format!("/v2/app/blobs/{layer}")).send();
+        assert!(answer.assert_error(403, "DENIED").text().contains(words), "{}", answer.text());
+    };
+    let delete = ["image", "delete", &format!("app@{bad}"), "--yes"];
+    command_output(&node, DEFAULT_ACCOUNT, &delete);
+    assert_refused(&root, "in the trash");
+    assert_refused(&puller, "in the trash");
+    root.post(format!("/v2/open/blobs/uploads/?mount={layer}&from=app")).send().assert_status(202);
+    command_output(&node, DEFAULT_ACCOUNT, &[&delete[..], &["--permanent"]].concat());
+    assert_refused(&puller, "no image has this layer");
+    // A push can read what it has sent.
+    let sent = root.push_blob("app", b"a layer before its manifest");
+    root.get(format!("/v2/app/blobs/{sent}")).send().assert_status(200);
+    puller.get(format!("/v2/app/blobs/{}", sha256(b"missing"))).send().assert_status(404);
+}
+
+#[test]
 fn an_index_of_layers_opens_no_layer_of_a_refused_image() {
     let node = Server::start(ServerOptions::default());
     let (root, puller) = (node.root(), puller(&node));

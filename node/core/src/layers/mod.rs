@@ -77,7 +77,7 @@ pub async fn open(
     open: Open,
 ) -> Result<Answer<Layer>, ImageError> {
     match open.purpose {
-        Purpose::Pull | Purpose::Download => admit(images.gates(), repository, &digest).await?,
+        Purpose::Pull | Purpose::Download => admit(images.gates(), actor, repository, &digest).await?,
         Purpose::Check | Purpose::Address => refuse_recalled(images.store(), repository, &digest)?,
         Purpose::Scan => {}
     }
@@ -127,14 +127,22 @@ fn refuse_recalled(store: &Store, repository: &RepositoryId, digest: &Digest) ->
     refuse_recalled_digest(store, repository, digest)?.map(ImageError::Recalled).map_or(Ok(()), Err)
 }
 
-/// Refuses a layer that is recalled, or that only images contain which the gate refuses.
+/// Refuses a layer that is recalled, or that no image contains which passes the gate.
 pub(crate) async fn admit(
     gates: &Gates,
+    actor: &Actor,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<(), ImageError> {
     refuse_recalled(gates.store(), repository, digest)?;
     let Some(decision) = check_blob(gates, repository, digest).await? else { return Ok(()) };
+    // Layers precede their manifest: in a push, and in a cache whose client has the manifest already.
+    if decision.is_of_unused_blob()
+        && (Intent::of(actor, repository)? != Intent::Pull
+            || upstream_of(gates.store(), repository)?.is_some())
+    {
+        return Ok(());
+    }
     gates.state().record_violation(repository, digest, &decision, false);
     Err(ImageError::Gate(decision))
 }

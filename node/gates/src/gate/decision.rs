@@ -42,6 +42,8 @@ pub enum Reason {
     NoScanResult(String),
     /// The image was compared with advisories that are too old.
     OldAdvisories { ecosystem: String, days: i32, max_days: u32 },
+    /// No manifest contains the blob. `is_in_trash`: one in the trash does.
+    NoImage { is_in_trash: bool },
     /// Too few of the gate's keys and identities signed the image.
     Signatures { found: usize, needed: u32, is_keyless: bool },
     /// A keyless signature does not count. The text says why.
@@ -62,6 +64,12 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoScanResult(reason) | Self::RejectedSignature(reason) => f.write_str(reason),
+            Self::NoImage { is_in_trash: true } => {
+                f.write_str("only images in the trash have this layer: `shoal image undo` restores one")
+            }
+            Self::NoImage { is_in_trash: false } => {
+                f.write_str("no image has this layer: push one that passes")
+            }
             Self::OldAdvisories { ecosystem, days, max_days } => {
                 write!(
                     f,
@@ -104,7 +112,12 @@ impl GateDecision {
         self.reasons.is_empty() || self.mode != GateMode::Enforce
     }
 
-    /// Whether signatures are missing. A client that wants to sign the image must still be able to read it.
+    /// Whether a blob is refused only because no manifest names it, as during its push or after a permanent deletion.
+    pub fn is_of_unused_blob(&self) -> bool {
+        self.reasons == [Reason::NoImage { is_in_trash: false }]
+    }
+
+    /// Whether signatures are missing.
     pub fn lacks_signatures(&self) -> bool {
         self.reasons.iter().any(|reason| matches!(reason, Reason::Signatures { .. }))
     }

@@ -273,8 +273,7 @@ pub fn remember_passed_blobs(
     Ok(())
 }
 
-/// Returns a refusal if no image that contains the blob passes. A blob that no manifest names belongs to a running
-/// push and is allowed.
+/// Returns a refusal if the repository has or expects the blob, and no image that contains it passes.
 #[boxed]
 pub async fn check_blob(
     gates: &Gates,
@@ -296,13 +295,12 @@ pub async fn check_blob(
     }
     let candidates = images_that_may_contain(gates, repository, digest).await?;
     let mut decision = best_decision(gates, repository, digest, &candidates.items).await?;
+    let link = state::blob::link(&gates.store().metadata().read_local()?, repository, digest)?;
+    let is_needed = link.as_ref().is_some_and(|link| link.references > 0);
     let is_incomplete = match &decision {
         Some(decision) => candidates.more && !decision.is_allowed(),
-        // The index must never let a blob pass that some manifest needs. Usually that manifest is in the trash.
-        None => {
-            let link = state::blob::link(&gates.store().metadata().read_local()?, repository, digest)?;
-            candidates.more || link.is_some_and(|link| link.references > 0)
-        }
+        // The index must never miss a manifest that needs the blob. Usually that manifest is in the trash.
+        None => candidates.more || is_needed,
     };
     if is_incomplete {
         let (reader, id, blob) = (gates.store().metadata().read_local()?, repository.clone(), *digest);
@@ -314,7 +312,15 @@ pub async fn check_blob(
         gates.state.remember_passed([passed]);
         return Ok(None);
     }
-    Ok(decision)
+    let without_image = |_| GateDecision {
+        pattern,
+        mode: GateMode::Enforce,
+        reasons: vec![Reason::NoImage { is_in_trash: is_needed }],
+        signers: Vec::new(),
+        unscanned: Vec::new(),
+        changed_index: gate.changed_index,
+    };
+    Ok(decision.or_else(|| link.map(without_image).map(Arc::new)))
 }
 
 async fn images_that_may_contain(

@@ -43,7 +43,8 @@ pub(super) async fn mount(
         match request.check(Action::ReadBlob, Some(&from))? {
             AccessResult::Allowed => {
                 // A blob that the source's gate refuses must not become readable here.
-                match layers::admit(request.state.images.gates(), &request.repository(&from), &digest).await {
+                let (actor, source) = (request.actor(), request.repository(&from));
+                match layers::admit(api.images.gates(), &actor, &source, &digest).await {
                     Err(ImageError::Recalled(recalled)) => {
                         return Err(RegistryError::Recalled(recalled).into());
                     }
