@@ -111,8 +111,16 @@ fn blobs_and_ecrs_api_give_no_more_than_manifests() {
     // A client that pushes reads the tag first, so the gate allows HEAD with a push token.
     let push = Client::bearer(node.host(), &root.token(&["repository:app:pull,push"]));
     push.head("/v2/app/manifests/bad").send().assert_bodyless(200);
+    // cosign reads the manifest with a token for pulls, before it signs or attests.
     let pull = Client::bearer(node.host(), &root.token(&["repository:app:pull"]));
-    pull.head("/v2/app/manifests/bad").send().assert_bodyless(403);
+    pull.head("/v2/app/manifests/bad").send().assert_bodyless(200);
+    let answer = pull.get(format!("/v2/app/manifests/{bad}")).send();
+    assert!(answer.assert_status(200).header("warning").is_some_and(|text| text.contains(VULNERABILITY)));
+    for blob in &of_bad {
+        pull.get(format!("/v2/app/blobs/{blob}")).send().assert_error(403, "DENIED");
+    }
+    let pull = Client::bearer(node.host(), &puller.token(&["repository:app:pull,push"]));
+    pull.get("/v2/app/manifests/bad").send().assert_error(403, "DENIED");
     // A gate in warn mode adds a `Warning` header and allows everything.
     gate(&node, &["set", "app", "--severity", "low", "--mode", "warn"]).expect("a gate");
     let answer = puller.get("/v2/app/manifests/bad").send();

@@ -71,9 +71,12 @@ impl Purpose {
         repository: &RepositoryId,
         decision: &GateDecision,
     ) -> Result<bool, AccessError> {
-        // A client that adds a signature first reads the manifest, with a token for pulls only.
-        let signs =
-            || Ok(decision.lacks_signatures() && actor.without_scope().may(Action::PutManifest, repository)?);
+        // A client that adds a signature or a VEX statement first reads the manifest, with a token for pulls only. Scripts
+        // send their password instead, and go on seeing the refusal unless a signature can end it.
+        let signs = || {
+            Ok((actor.identity().grants.is_some() || decision.lacks_signatures())
+                && actor.without_scope().may(Action::PutManifest, repository)?)
+        };
         match self {
             _ if self.precedes_push(actor, repository)? => Ok(true),
             Self::Pull | Self::Check | Self::ExportPull | Self::ExportCheck => signs(),
