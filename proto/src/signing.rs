@@ -42,7 +42,8 @@ impl SigningRules {
     /// public image, so only the filters count that begin with this prefix or have no wildcard.
     pub fn profiles(&self, name: &RepositoryName, cache: Option<&str>) -> Vec<&str> {
         let names_cache = |filter: &str, prefix: &str| {
-            !filter.contains('*') || filter.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'))
+            !filter.contains('*')
+                || filter.strip_prefix(prefix.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
         };
         let matches = |Filter { filter }: &Filter| {
             matches_wildcards(filter, name.as_str()) && cache.is_none_or(|prefix| names_cache(filter, prefix))
@@ -84,7 +85,7 @@ mod tests {
         let (rules, name) = (SigningRules::read(&text).unwrap(), "hub/team/app".parse().unwrap());
         assert_eq!(rules.profiles(&name, None).len(), 8);
         assert_eq!(rules.profiles(&name, Some("hub")), ["hub/*", "hub/team/*", "hub/team/app"]);
-        assert_eq!(rules.profiles(&name, Some("hub/team")), ["hub/team/*", "hub/team/app"]);
+        assert_eq!(rules.profiles(&name, Some("hub/team/")), ["hub/team/*", "hub/team/app"]);
         assert_eq!(rules.profiles(&name, Some(crate::settings::ROOT)), ["hub/team/app"]);
     }
 }
