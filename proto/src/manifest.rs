@@ -153,6 +153,11 @@ pub enum ManifestWarning {
     ForeignLayers,
     #[display("the document has no mediaType")]
     NoMediaType,
+    /// Go compares the names of members without their case, so most clients read another image than this registry.
+    #[display(
+        "a member such as layers or mediaType is spelled in another case, so clients may read another image"
+    )]
+    OtherSpelling,
 }
 
 impl Manifest {
@@ -171,6 +176,11 @@ impl Manifest {
         let media_type = document.media_type.as_deref().filter(|media_type| !media_type.is_empty());
         let kind = kind_of(content_type, media_type)?;
         document.into_manifest(kind)
+    }
+
+    /// Whether clients may find other blobs or types in it than this registry does.
+    pub fn is_ambiguous(&self) -> bool {
+        self.warnings.contains(&ManifestWarning::OtherSpelling)
     }
 }
 
@@ -207,7 +217,14 @@ struct Document {
     annotations: Option<BTreeMap<String, String>>,
     /// Other members. Without this field, serde would also read an array of the members' values.
     #[serde(flatten)]
-    _others: serde::de::IgnoredAny,
+    others: OtherMembers,
+}
+
+type OtherMembers = BTreeMap<String, serde::de::IgnoredAny>;
+
+/// Whether one of the unknown members differs from one of `names` only in its case.
+fn has_other_spelling(others: &OtherMembers, names: &[&str]) -> bool {
+    others.keys().any(|other| names.iter().any(|name| other.to_uppercase().eq_ignore_ascii_case(name)))
 }
 
 fn null_or_value<'de, D, T>(deserializer: D) -> Result<Option<Option<T>>, D::Error>
@@ -227,7 +244,7 @@ struct RawDescriptor {
     urls: Option<Vec<String>>,
     /// As in [`Document`].
     #[serde(flatten)]
-    _others: serde::de::IgnoredAny,
+    others: OtherMembers,
 }
 
 impl RawDescriptor {
@@ -282,6 +299,13 @@ impl Document {
         } else {
             if self.manifests.flatten().is_some() {
                 return Err(ManifestError::Ambiguous("manifests"));
+            }
+            let is_misspelled =
+                |raw: &RawDescriptor| has_other_spelling(&raw.others, &["mediaType", "digest", "urls"]);
+            if has_other_spelling(&self.others, &["mediaType", "config", "layers", "manifests"])
+                || self.config.iter().chain(self.layers.iter().flatten()).any(is_misspelled)
+            {
+                warnings.push(ManifestWarning::OtherSpelling);
             }
             let config = self.config.ok_or(ManifestError::Missing("config"))?.check("config")?;
             let layers = check_all(self.layers, "layers")?;

@@ -26,7 +26,7 @@ use outgoing::RegistryClient;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::finding::Report;
-use proto::manifest::{Descriptor, Manifest};
+use proto::manifest::{Descriptor, Manifest, ManifestWarning};
 use proto::name::RepositoryName;
 use proto::package::Inventory;
 use scanner::LayerInventory;
@@ -180,6 +180,10 @@ async fn inventory_of(
         return Ok(Err(ScanError::TooLarge));
     }
     let (mut read, mut kept) = (Vec::new(), 0);
+    if manifest.is_ambiguous() {
+        let reason = ManifestWarning::OtherSpelling.to_string();
+        read.push((manifest.blobs[0].digest, LayerInventory::unread(reason)));
+    }
     let has_file_system = layers.iter().any(is_typed_as_file_system);
     for layer in layers {
         // Some runtimes unpack such a layer and others skip it, so it must not hide the files of the layers below.

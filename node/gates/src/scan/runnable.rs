@@ -29,7 +29,7 @@ const CHECKSUM: std::ops::Range<usize> = 148..156;
 /// Whether a runtime can start a manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runs<'a> {
-    /// An ordinary image. No blob has to be read, and a cache or an edge may have none yet.
+    /// An ordinary image, or an ambiguous manifest. No blob has to be read, and a cache or an edge may have none yet.
     Always,
     /// If the start of one of these blobs passes the test.
     IfAny(&'a [Descriptor], BlobTest),
@@ -50,7 +50,7 @@ impl<'a> Runs<'a> {
         let kind = configuration.media_type.as_str();
         let is_declared = CONFIGURATION_TYPES.contains(&kind) || kind == BUILD_CACHE_TYPE;
         let has_file_system = layers.iter().any(is_typed_as_file_system);
-        if is_declared && has_file_system {
+        if (is_declared && has_file_system) || manifest.is_ambiguous() {
             Self::Always
         } else if is_declared
             || LOOSE_CONFIGURATION_TYPES.contains(&kind)
@@ -185,6 +185,25 @@ mod tests {
             Runs::Always => true,
             Runs::IfAny(blobs, test) => blobs.iter().any(|blob| test.passes(content(blob))),
             Runs::Never => false,
+        }
+    }
+
+    #[test]
+    fn a_manifest_that_go_reads_differently_counts_as_an_image() {
+        let blob =
+            json!({"mediaType": "text/plain", "digest": Digest::of(Algorithm::Sha256, b""), "size": 0});
+        for (place, member, expected) in [
+            ("", "Layers", Runs::Always),
+            ("", "layer\u{17f}", Runs::Always),
+            ("/layers/0", "MediaType", Runs::Always),
+            ("/config", "DIGEST", Runs::Always),
+            ("/config", "Data", Runs::Never),
+        ] {
+            let mut document = json!({"schemaVersion": 2, "config": blob, "layers": [blob]});
+            document.pointer_mut(place).unwrap()[member] = json!("");
+            let manifest =
+                Manifest::parse(Some(Kind::OciImage.media_type()), document.to_string().as_bytes()).unwrap();
+            assert_eq!(Runs::of(&manifest), expected, "{member}");
         }
     }
 
