@@ -122,6 +122,10 @@ impl HostsFile {
     /// for them only without a `hosts.toml`.
     pub(super) fn add_certificates(&mut self, names: &[String]) {
         let has_file = *self != Self::default();
+        // A file that a mirror names is no certificate of the server.
+        let of_hosts = Vec::from_iter(self.hosts.iter().map(|host| host.lines("", "header")));
+        let is_free = |name: &&String| of_hosts.iter().all(|lines| !lines.contains(&format!("{name}\"")));
+        let names = Vec::from_iter(names.iter().filter(is_free).cloned());
         let authorities = names.iter().filter(|name| name.ends_with(".crt")).cloned().map(Value::from);
         let pairs = names.iter().filter_map(|name| {
             let key = format!("{}.key", name.strip_suffix(".cert")?);

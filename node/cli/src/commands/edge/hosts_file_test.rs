@@ -123,6 +123,10 @@ fn the_server_gets_the_certificates_of_its_folder_unless_it_has_some() {
     let names = ["both.cert", "me.cert", "me.key", "shoal.crt"].map(str::to_owned);
     for (former, expected) in [
         ("", "ca = [\"shoal.crt\"]\nclient = [[\"both.cert\",\"both.cert\"],[\"me.cert\",\"me.key\"]]\n"),
+        (
+            "[host.mirror]\nca = 'shoal.crt'\nclient = [['me.cert', 'me.key']]",
+            "\n[host.\"mirror\"]\n  ca = \"shoal.crt\"\n  client = [[\"me.cert\",\"me.key\"]]\n",
+        ),
         ("ca = '/own.pem'", "ca = \"/own.pem\"\nclient = [[\"me.cert\",\"me.key\"]]\n"),
     ] {
         let (mut file, _) = HostsFile::parse(former).unwrap();
