@@ -27,10 +27,8 @@ pub(crate) async fn authorize(
     control.require_level(format_level::PATTERN_PROTECTIONS).await?;
     let unnamed =
         RegistryId { account: account.clone(), region: OTHER_REGIONS.parse().map_err(Error::invalid)? };
-    let known = state::document::registries(&control.metadata.read_local()?)?;
-    for other in
-        known.iter().chain([&unnamed]).filter(|other| other.home(default_region).as_ref() == Some(registry))
-    {
+    let known = state::document::other_regions(&control.metadata.read_local()?, registry)?;
+    for other in known.iter().chain([&unnamed]) {
         if !actor.may(action, other)? {
             actor.require_unless_delegated(action, other, is_delegated)?;
         }

@@ -280,6 +280,7 @@ fn only_an_admin_removes_a_tag_that_a_pattern_makes_immutable() {
     for action in [
         "BatchDeleteImage",
         "DeleteRepository",
+        "CreateRepositoryCreationTemplate",
         "PutLifecyclePolicy",
         "StartLifecyclePolicyPreview",
         "GetLifecyclePolicyPreview",
@@ -309,9 +310,44 @@ fn only_an_admin_removes_a_tag_that_a_pattern_makes_immutable() {
         assert!(refusal.contains("a pattern makes immutable"), "{refusal}");
     }
     delete("nightly").assert_status(202);
+    assert!(as_dev("lifecycle set pay/later* --keep-last 1 --yes").contains("ecr:PutImageTagMutability"));
+    assert!(!as_dev("lifecycle set shop/* --keep-last 1 --yes").contains("ecr:"));
     assert_eq!(offer(&dev, "pay/api", &Image::new("pay/api")), 400);
     run(&node, "grant push admin pay/api");
     delete("v1").assert_status(202);
+}
+
+#[test]
+fn a_deletion_in_an_unprotected_region_does_not_reach_an_immutable_tag() {
+    let node = Server::start(ServerOptions::default());
+    let (here, there) = (node.root(), in_region(&node.root(), "there"));
+    let destinations = json!([{"region": "local", "registryId": DEFAULT_ACCOUNT}]);
+    let rules = json!([{"destinations": destinations, "deleteReplication": {"enabled": true}}]);
+    let ecr = SigningClient::new(&access_key(&node)).in_region("there");
+    ecr.call(
+        node.host(),
+        "PutReplicationConfiguration",
+        &json!({"replicationConfiguration": {"rules": rules}}),
+    )
+    .assert_status(200);
+    run(&node, "repo update here/* --immutable-tags");
+    run(&node, "repo update both/* --immutable-tags --all-regions");
+    for name in ["here/app", "both/app"] {
+        let image = there.push_image(name, "v1");
+        wait_until("the replica", CLUSTER_TIMEOUT, || pulled(&here, name).is_some());
+        there.delete(format!("/v2/{name}/manifests/v1")).send().assert_status(202);
+        there.delete(format!("/v2/{name}/manifests/{}", image.digest)).send().assert_status(202);
+    }
+    wait_until("the deletion", CLUSTER_TIMEOUT, || pulled(&here, "both/app").is_none());
+    assert!(pulled(&here, "here/app").is_some());
+
+    // Only attachments can move under a tag that looks like theirs.
+    let (tag, image) = (format!("sha256-{}.sig", "a".repeat(64)), here.push_image("here/app", "v2"));
+    here.push_image("here/app", &tag);
+    here.put_manifest("here/app", &tag, media_type::IMAGE, &image.manifest).assert_status(400);
+    let tag = format!("{}.sig", image.digest.replace(':', "-"));
+    here.push_signatures("here/app", &tag, &[b"{}"]);
+    here.push_signatures("here/app", &tag, &[b"{}", b"[]"]);
 }
 
 #[test]

@@ -144,6 +144,10 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
         ["ci", "expired", "unknown"].map(|name| format!("robot$team+{name}:{ROBOT_SECRET}\n")).concat();
     let (logins, htpasswd) = (write_file(&node, "logins", &logins), write_file(&node, "htpasswd", HTPASSWD));
     let command = format!("import policies old --logins {logins} --htpasswd {htpasswd}");
+    let elsewhere = node.root().with_host_header("000000000000.dkr.ecr.eu-west-1.example");
+    elsewhere.push_image("hub/private", "v1");
+    assert_has(&run(&node, &command), &["hub/private of 000000000000/eu-west-1 is not from there"]);
+    run(&node, "repo delete hub/private --registry 000000000000/eu-west-1 --yes");
     let shown = run(&node, &command);
     assert_has(
         &shown,

@@ -66,6 +66,9 @@ pub(crate) fn registry_documents(registry: &RegistryId, kind: RegistryDocument) 
 /// Prefix of every [`registry_document`] key.
 pub(crate) const REGISTRY_DOCUMENTS: &[u8] = b"D";
 
+/// Prefix of the [`repository`] keys of all registries.
+pub(crate) const REPOSITORIES: &[u8] = b"r";
+
 /// Returns the registry of a [`registry_document`] key.
 pub(crate) fn parse_document_registry(key: &[u8]) -> Option<RegistryId> {
     parse_registry_part(key.strip_prefix(REGISTRY_DOCUMENTS)?)

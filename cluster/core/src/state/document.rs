@@ -1,5 +1,7 @@
 //! Looks up the documents of registries.
 
+use std::collections::BTreeSet;
+
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
@@ -37,12 +39,22 @@ pub fn documents<V: View>(
 
 /// Returns the registries that have any document. Reads one key for each.
 pub fn registries<V: View>(view: &V) -> StateResult<Vec<RegistryId>, V> {
-    let (mut registries, mut from) = (Vec::new(), key::REGISTRY_DOCUMENTS.to_vec());
-    let end = key::prefix_end(key::REGISTRY_DOCUMENTS);
+    registries_with(view, key::REGISTRY_DOCUMENTS)
+}
+
+/// Returns the registries that the rules of `home` for all regions reach, as far as they have a repository or a document.
+pub fn other_regions<V: View>(view: &V, home: &RegistryId) -> StateResult<BTreeSet<RegistryId>, V> {
+    let all = registries(view)?.into_iter().chain(registries_with(view, key::REPOSITORIES)?);
+    Ok(all.filter(|other| other.home(&home.region).as_ref() == Some(home)).collect())
+}
+
+/// `kind` is the first byte of keys that go on with a registry.
+fn registries_with<V: View>(view: &V, kind: &[u8]) -> StateResult<Vec<RegistryId>, V> {
+    let (mut registries, mut from, end) = (Vec::new(), kind.to_vec(), key::prefix_end(kind));
     while let Some(key) = first_keys(view, &from, &end, 1)?.pop() {
-        let registry =
-            key::parse_document_registry(&key).ok_or_else(|| inconsistent(key, "the key is invalid"))?;
-        from = key::prefix_end(&[key::REGISTRY_DOCUMENTS, &key::registry_part(&registry)].concat());
+        let registry = key.strip_prefix(kind).and_then(key::parse_registry_part);
+        let registry = registry.ok_or_else(|| inconsistent(key, "the key is invalid"))?;
+        from = key::prefix_end(&[kind, &key::registry_part(&registry)].concat());
         registries.push(registry);
     }
     Ok(registries)

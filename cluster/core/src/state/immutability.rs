@@ -1,18 +1,20 @@
 //! Decides whether a tag may move to another image. The setting of its repository and all matching patterns add up:
 //! none lifts another.
 
-use proto::image_manifests::is_own_tag;
+use proto::image_manifests::{is_own_tag, subject_of_tag};
 use proto::immutable_tags::ImmutableTags;
 use proto::name::Tag;
 use proto::referrer::is_fallback_tag;
 use proto::settings::{Mutability, TagMutability};
 
+use super::image::{is_list, is_typed};
+use super::manifest::manifest;
 use super::patterns::{self, PatternRule};
 use super::records::StateResult;
 use super::{repository, tag};
 use crate::document::Document as _;
 use crate::key::RepositoryId;
-use crate::record::RegistryDocument;
+use crate::record::{RegistryDocument, TagRecord};
 use crate::view::View;
 
 /// The immutable tags of one repository, which need not exist.
@@ -46,8 +48,17 @@ impl<'a, V: View> Immutability<'a, V> {
         if !self.patterns.iter().any(|rule| rule.covers(name)) {
             return Ok(false);
         }
-        Ok(!is_fallback_tag(name)
-            || tag::tag(self.view, self.id, name)?.is_some_and(|record| is_own_tag(name, &record.digest)))
+        let (view, id) = (self.view, self.id);
+        if !is_fallback_tag(name) {
+            return Ok(true);
+        }
+        let Some(TagRecord { digest, .. }) = tag::tag(view, id, name)? else { return Ok(false) };
+        // Mirroring tools give such tags to ordinary images, too.
+        let subject =
+            subject_of_tag(name, &digest).map(|subject| manifest(view, id, &subject)).transpose()?;
+        let is_attachment =
+            subject.flatten().is_some() || is_typed(view, id, &digest)? || is_list(view, id, &digest)?;
+        Ok(is_own_tag(name, &digest) || !is_attachment)
     }
 
     pub fn has_patterns(&self) -> bool {

@@ -164,7 +164,14 @@ fn show(repositories: &RepositoriesArgs) -> Result<String, ClientError> {
     let mut policies: Vec<LifecyclePolicyInfo> = Vec::new();
     let (names, patterns) = repositories.with_patterns(&client)?;
     for repository in names {
-        policies.push(client.get(&policy_path(args, &repository))?);
+        match client.get(&policy_path(args, &repository)) {
+            Ok(policy) => policies.push(policy),
+            // Callers also see the repositories that they may only pull.
+            Err(ClientError::Refused { message }) if message.contains("ecr:GetLifecyclePolicy") => {
+                warn(&format!("{repository} is left out: you may not read its policy"));
+            }
+            Err(error) => return Err(error),
+        }
     }
     let later = patterns
         .iter()

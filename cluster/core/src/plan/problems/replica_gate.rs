@@ -62,9 +62,8 @@ fn is_missing((pattern, gate): (&str, &Gate), prefix: &str, there: &[(&str, &Gat
     let stands_in = |(other_pattern, other): &(&str, &Gate)| {
         let is_wider =
             [pattern, &format!("{prefix}*")].iter().any(|own| matches_wildcards(other_pattern, own));
-        let is_alike = other.mode == GateMode::Enforce
-            && (other.scan.is_some() || gate.scan.is_none())
-            && (other.signatures.is_some() || gate.signatures.is_none());
+        let is_alike = (other.mode, other.fail, &other.scan, &other.signatures)
+            == (gate.mode, gate.fail, &gate.scan, &gate.signatures);
         *other_pattern == pattern || (is_wider && is_alike)
     };
     gate.mode == GateMode::Enforce && overlaps && !there.iter().any(stands_in)
@@ -105,11 +104,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_needs_a_gate_of_the_same_pattern_or_a_wider_one_of_the_same_kind() {
+    fn a_replica_needs_a_gate_of_the_same_pattern_or_a_wider_one_with_the_same_conditions() {
         let scans = Gate { scan: Some(ScanCondition::default()), ..Gate::default() };
         let signatures =
             SignatureCondition { needed: 1, keys: Vec::new(), identities: Vec::new(), trusted_root: None };
         let signs = Gate { signatures: Some(signatures), ..Gate::default() };
+        let other = Gate {
+            scan: Some(ScanCondition { only_fixed: true, ..ScanCondition::default() }),
+            ..Gate::default()
+        };
         let warns = Gate { mode: GateMode::Warn, ..scans.clone() };
         for (prefix, there, expected) in [
             ("", None, true),
@@ -119,6 +122,7 @@ mod tests {
             ("", Some(("*", &scans)), false),
             ("", Some(("*", &warns)), true),
             ("", Some(("*", &signs)), true),
+            ("", Some(("*", &other)), true),
             ("", Some(("prod/web*", &scans)), true),
             ("prod/web", Some(("prod/web*", &scans)), false),
         ] {

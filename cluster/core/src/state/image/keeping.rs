@@ -36,6 +36,8 @@ pub enum KeepReason {
     SentByOther,
     #[display("its tag {_0} is immutable")]
     ImmutableTag(Tag),
+    #[display("a pattern makes its tag {_0} immutable here, and none does at the source")]
+    ImmutableOnlyHere(Tag),
     #[display("the prefetch rule {} keeps it", _0.name())]
     Prefetched(ImageSelector),
     #[display("it was pulled within the days of the rule")]
@@ -53,8 +55,8 @@ impl KeepReason {
     fn holds_against(&self, cause: &Cause) -> bool {
         use Cause::{Eviction, Replication, Rule, Upstream, User};
         use KeepReason::{
-            ImmutableTag, InIndex, Leased, OnlyCopy, Prefetched, Protected, Pulled, SentByOther,
-            TaggedByOther, TooLarge,
+            ImmutableOnlyHere, ImmutableTag, InIndex, Leased, OnlyCopy, Prefetched, Protected, Pulled,
+            SentByOther, TaggedByOther, TooLarge,
         };
         match (self, cause) {
             (Protected | InIndex(_), User | Rule(_) | Replication { .. } | Upstream(_) | Eviction) => true,
@@ -66,6 +68,10 @@ impl KeepReason {
             (SentByOther | ImmutableTag(_) | OnlyCopy | TooLarge, User | Rule(_) | Replication { .. }) => {
                 false
             }
+
+            // Whoever may delete at the source could otherwise make room for another image under the tag.
+            (ImmutableOnlyHere(_), Replication { .. }) => true,
+            (ImmutableOnlyHere(_), User | Rule(_) | Upstream(_) | Eviction) => false,
 
             // A rule for `shop/*:v*` would end all retention.
             (Prefetched(images), Rule(_) | Replication { expiry: Some(_), .. }) => {
@@ -198,6 +204,16 @@ fn of_tags<V: View>(
         for name in own() {
             if immutability.has(name)? {
                 reasons.push(KeepReason::ImmutableTag(name.clone()));
+                break;
+            }
+        }
+    }
+    if let Cause::Replication { from, .. } = threat.cause {
+        let source = RepositoryId { registry: from.clone(), name: id.name.clone() };
+        let (here, there) = (Immutability::read(view, id)?, Immutability::read(view, &source)?);
+        for name in own() {
+            if here.has_by_pattern(name)? && !there.has_by_pattern(name)? {
+                reasons.push(KeepReason::ImmutableOnlyHere(name.clone()));
                 break;
             }
         }

@@ -177,7 +177,7 @@ fn finish(args: &RestoreRepository, restored: &Restored) -> Result<String, Clien
     let problem = if !restored.missing.is_empty() {
         "images whose blobs are missing or damaged were not restored"
     } else if !restored.tags.iter().all(is_moved) {
-        "some tags now point to other images and were not moved: --force moves them"
+        "some tags now point to other images and were not moved: --force moves those that are not immutable"
     } else {
         return Ok(text);
     };

@@ -24,7 +24,11 @@ pub(super) fn run(on_push: OnPushArgs) -> Result<String, ClientError> {
     };
     let request = ScanOnPush { registry: args.registry(), repositories, is_on: !off };
     args.options.post("scans/on-push", &request, |ScanOnPush { repositories, is_on, .. }: &ScanOnPush| {
-        let time = if *is_on { "after each push" } else { "only on request" };
+        let time = match (is_on, repositories.contains('*')) {
+            (true, _) => "after each push",
+            (false, true) => "only on request, unless another pattern or their own setting covers them",
+            (false, false) => "only on request",
+        };
         format!("images of {repositories} are scanned {time}\n")
     })
 }

@@ -131,7 +131,9 @@ fn translate_rules(
     for rule in &wide {
         match harbor_tags(rule).and_then(|(tags, _)| tag_filters(&tags)) {
             Ok(tags) => filters.extend(tags),
-            Err(reason) => translation.skip(&pattern, format!("tags stay mutable, because {reason}")),
+            Err(reason) => {
+                translation.skip(&pattern, format!("the tags of one rule stay mutable, because {reason}"))
+            }
         }
     }
     if !filters.is_empty() {

@@ -212,7 +212,7 @@ async fn read_harbor(
     Ok(robots)
 }
 
-/// Leaves out the public access to a pattern that also has a repository which the source lacks.
+/// Leaves out the public access to a pattern that also has a repository which the source lacks, in any region.
 fn keep_own_repositories_private(
     source: &Source<'_>,
     names: &[String],
@@ -220,6 +220,10 @@ fn keep_own_repositories_private(
 ) -> ImportResult<()> {
     let reader = source.upstreams.store().metadata().read_local()?;
     let imported: BTreeSet<String> = names.iter().map(|name| source.settings.with_prefix(name)).collect();
+    let default = source.upstreams.store().default_registry()?;
+    let home = source.registry_id.home(&default.region).unwrap_or_else(|| source.registry_id.clone());
+    let mut registries = state::document::other_regions(&reader, &home)?;
+    registries.insert(home);
     for (item, setting) in std::mem::take(&mut translation.settings) {
         let mut own = None;
         if matches!(&setting, Setting::Grant(grant) if grant.to == GrantTarget::Anonymous) {
@@ -229,8 +233,11 @@ fn keep_own_repositories_private(
                 after: None,
                 limit: imported.len() + 1,
             };
-            let (here, _) = state::repository::search(&reader, &source.registry_id, search, || false)?;
-            own = here.into_iter().find(|name| !imported.contains(name.as_str()));
+            for registry in &registries {
+                let (here, _) = state::repository::search(&reader, registry, search, || false)?;
+                let other = here.into_iter().find(|name| !imported.contains(name.as_str()));
+                own = own.or(other.map(|name| format!("{name} of {registry}")));
+            }
         }
         match own {
             None => translation.add(item, setting),

@@ -19,7 +19,7 @@ use proto::gate::{ExceptionTarget, Gate, ScanCondition};
 use proto::identity::RegistryId;
 use proto::immutable_tags::describe_tags;
 use proto::lifecycle::words::describe_document;
-use proto::settings::{DocumentId, Mutability, matches_wildcards};
+use proto::settings::{DocumentId, Mutability, TagMutability, matches_wildcards};
 
 use super::setting::{AllowedFindings, Password, Setting};
 use crate::access::iam::{self, AccountQuery, adoption};
@@ -43,11 +43,13 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
                 allowed.unwrap_or_default()
             )
         }
-        Setting::Mutability(mutability) => {
-            let exclusions: Vec<&str> =
-                mutability.exclusions().iter().map(|filter| filter.as_str()).collect();
-            format!("{} {}", mutability.name(), exclusions.join(" ")).trim_end().to_owned()
-        }
+        Setting::Mutability(mutability) => match (mutability.mode(), mutability.exclusions()) {
+            (TagMutability::Mutable, []) => "all tags can move".to_owned(),
+            (TagMutability::Immutable, tags @ [_, ..]) => {
+                format!("immutable, except {}", describe_tags(tags))
+            }
+            (_, tags) => format!("{} are immutable", describe_tags(tags)),
+        },
         Setting::ImmutablePattern(tags) => {
             format!("{} are immutable, also in later repositories", describe_tags(tags))
         }
