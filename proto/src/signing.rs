@@ -39,11 +39,10 @@ impl SigningRules {
     /// all repositories.
     ///
     /// `cache` is the prefix of the cache that has fetched the image, if one has. Anybody who may pull can make it fetch any
-    /// public image, so only the filters count that begin with this prefix or have no wildcard.
+    /// public image, so only the filters count that begin with this prefix.
     pub fn profiles(&self, name: &RepositoryName, cache: Option<&str>) -> Vec<&str> {
         let names_cache = |filter: &str, prefix: &str| {
-            !filter.contains('*')
-                || filter.strip_prefix(prefix.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
+            filter.strip_prefix(prefix.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
         };
         let matches = |Filter { filter }: &Filter| {
             matches_wildcards(filter, name.as_str()) && cache.is_none_or(|prefix| names_cache(filter, prefix))
@@ -86,6 +85,6 @@ mod tests {
         assert_eq!(rules.profiles(&name, None).len(), 8);
         assert_eq!(rules.profiles(&name, Some("hub")), ["hub/*", "hub/team/*", "hub/team/app"]);
         assert_eq!(rules.profiles(&name, Some("hub/team/")), ["hub/team/*", "hub/team/app"]);
-        assert_eq!(rules.profiles(&name, Some(crate::settings::ROOT)), ["hub/team/app"]);
+        assert!(rules.profiles(&name, Some(crate::settings::ROOT)).is_empty());
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tests::advice::{follow_advice, problem};
 use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
-use tests::content::{media_type, sha256, unique_number};
+use tests::content::{descriptor, json_bytes, media_type, sha256, unique_number};
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, allow, command_output, create_user, put_policy, write_file};
 use tests::registry::Image;
@@ -271,6 +271,28 @@ fn each_protection_holds_on_each_way_in_and_out() {
     let statuses =
         ["plain", "immutable"].map(|name| offer(&cut_off, &format!("{name}/edge/app"), &Image::new("app")));
     assert_eq!(statuses, [201, 400], "in the outbox");
+}
+
+#[test]
+fn a_gate_on_a_public_repository_asks_for_a_login_and_no_attachment_opens_its_layers() {
+    let node = Server::start(ServerOptions::default());
+    run(&node, &format!("gate set * --key {}", unused_key(&node)));
+    run(&node, "grant all:anonymous pull *");
+    let image = Image::with_layer("app", b"\x1f\x8b\x08".to_vec());
+    node.root().push(&image, "v1");
+    let (anonymous, path) = (node.anonymous(), "/v2/app/manifests/v1");
+    let with_token = Client::bearer(node.host(), &anonymous.token(&["repository:app:pull"]));
+    let statuses = [anonymous.head(path), anonymous.get(path), with_token.head(path)]
+        .map(|request| request.send().status);
+    assert_eq!(statuses, [401, 403, 403]);
+
+    node.root().push_blob("app", b"{}");
+    let attachment = json_bytes(&json!({
+        "schemaVersion": 2, "mediaType": media_type::IMAGE, "config": descriptor("application/x-other", &image.layer),
+        "layers": [descriptor("text/plain", b"{}")], "subject": descriptor(media_type::IMAGE, &image.manifest),
+    }));
+    node.root().put_image("app", &sha256(&attachment), &attachment);
+    anonymous.get(format!("/v2/app/blobs/{}", sha256(&image.layer))).send().assert_status(403);
 }
 
 #[test]

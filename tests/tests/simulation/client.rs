@@ -189,14 +189,13 @@ impl Client {
         let world = &self.world;
         let Some(metadata) = world.metadata(on.0) else { return false };
         let first_index = metadata.applied_index();
-        let Ok(Ok(staging)) =
-            metadata.read_local().map(|reader| cluster_core::state::blob::new_staging(&reader))
-        else {
+        let Ok(Ok(staging)) = metadata.read_local().map(|reader| state::blob::new_staging(&reader)) else {
             return false;
         };
         let random = u128::from(world.random.next());
         let copy = (digest, UploadId::new(node_id(on.0), random));
-        let staging_deadline_ms = staging.deadline_ms;
+        let (begun, staging_deadline_ms) =
+            (staging.deadline_ms - state::blob::STAGING_MS, staging.deadline_ms);
         if !world.store(on, copy).await {
             return false;
         }
@@ -244,7 +243,7 @@ impl Client {
         }
         world.count("blobs acknowledged", 1);
         if generation == copy.1 {
-            let new = (generation, first_index, begun.saturating_add(state::blob::LEASE_MS));
+            let new = (generation, first_index, begun + state::blob::LEASE_MS);
             let mut known = self.known.lock();
             let lease = known.leases.entry(digest).or_insert(new);
             *lease = if lease.0 == generation { new.max(*lease) } else { new };

@@ -67,9 +67,7 @@ impl fmt::Display for Reason {
             Self::NoImage { is_in_trash: true } => {
                 f.write_str("only images in the trash have this layer: `shoal image undo` restores one")
             }
-            Self::NoImage { is_in_trash: false } => {
-                f.write_str("no image has this layer: push one that passes")
-            }
+            Self::NoImage { is_in_trash: false } => f.write_str("no image has this layer"),
             Self::OldAdvisories { ecosystem, days, max_days } => {
                 write!(
                     f,

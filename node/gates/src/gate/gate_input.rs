@@ -144,6 +144,11 @@ impl<'a> ImageReader<'a> {
 
     async fn scan_result(&self, image: &Image) -> Result<ScanResult> {
         let unavailable = |reason: &str| Ok(ScanResult::Unavailable(reason.to_owned()));
+        if image.scan_progress == ScanProgress::Never && self.gates.store().edge().is_some() {
+            return unavailable(
+                "the image is not scanned yet, and edges start no scans: use `shoal scan run` or `shoal scan on-push`",
+            );
+        }
         if matches!(image.scan_progress, ScanProgress::Never | ScanProgress::Pending) {
             return unavailable("the image is not scanned yet: the scan has started, try again soon");
         }
@@ -173,7 +178,7 @@ impl<'a> ImageReader<'a> {
         Ok(runs != Some(false))
     }
 
-    /// Whether all layers are text. `role` is that of the manifest that is pulled.
+    /// Whether all blobs are text. `role` is that of the manifest that is pulled.
     async fn has_only_documents(&mut self, manifest: &Manifest, role: Role) -> Result<bool> {
         let layers = manifest.blobs.get(1..).unwrap_or_default();
         // Only gates from before format level 15 exempt an image, and only for JSON that is not typed as a file system.
@@ -190,7 +195,10 @@ impl<'a> ImageReader<'a> {
                 return Ok(false);
             }
         }
-        Ok(true)
+        // The configuration could be the layer of a refused image. A cache may not have fetched it.
+        let Some(configuration) = manifest.blobs.first() else { return Ok(true) };
+        let start = read_start(self.gates.store(), self.repository, &configuration.digest).await?;
+        Ok(start.is_none_or(|start| LayerContent::of(&start) <= LayerContent::Text))
     }
 
     /// Checks which of `signatures` are about one of `digests`.

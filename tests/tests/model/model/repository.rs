@@ -88,7 +88,7 @@ impl Repository {
             Operation::DeleteRepository(repo) => {
                 self.images.clone().into_iter().for_each(|image| self.remove(image));
                 self.trash.clear();
-                self.is_release_immutable &= repo == Repo::Prod;
+                self.is_release_immutable &= repo == crate::model::step::Repo::Prod;
             }
             _ => {}
         }

@@ -156,7 +156,7 @@ pub fn listing(gates: &[GateInfo], now_ms: u64) -> Listing {
                 Cell::code(&info.pattern),
                 mode,
                 Cell::lines(conditions(&info.gate, info.unrated)),
-                Cell::text(&info.regions.to_string()),
+                Cell::text(info.regions.to_string()),
             ],
             actions: vec![
                 replacement(info),

@@ -244,7 +244,7 @@ fn token_url(request: &OciRequest<'_>) -> OciResult<String> {
 
 /// Returns a 401 with the token endpoint and the needed scope. `problem` is an error code of RFC 6750 §3.1 with its
 /// description, which docker prints.
-fn challenge(
+pub(super) fn challenge(
     request: &OciRequest<'_>,
     operation: &Operation,
     problem: Option<(&'static str, String)>,

@@ -1,7 +1,7 @@
 //! `GET`, `HEAD`, `PUT` and `DELETE /v2/<name>/manifests/<reference>`.
 
 use ::upstream::Freshness;
-use auth::AuthMethod;
+use auth::{AuthMethod, Identity};
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -22,7 +22,7 @@ use store::{FoundManifest, ManifestPut, ManifestRefusal, PutSource, RegistryErro
 
 use super::error::{Code, OciError, OciResult};
 use super::manifest_body::read_manifest_body;
-use super::operation::MAX_TAGS_PER_PUSH;
+use super::operation::{MAX_TAGS_PER_PUSH, Operation};
 use super::request::{OciRequest, host};
 use super::upstream::Forwarded;
 use super::{access, conditions, image_error, reply, upstream};
@@ -36,13 +36,14 @@ const USUAL_HEADERS: usize = 10;
 /// millisecond. Larger ones, of up to 4 MiB, would block the other requests on that thread.
 const MAX_INLINE_BYTES: usize = 16 << 10;
 
-pub(super) async fn read(
+fn read_error(
     request: &OciRequest<'_>,
     name: &RepositoryName,
     reference: &Reference,
-) -> OciResult {
-    let (images, repository, actor) = (&request.state.images, request.repository(name), request.actor());
-    let failed = |error| match error {
+    error: ImageError,
+) -> OciError {
+    let (images, repository) = (&request.state.images, request.repository(name));
+    match error {
         ImageError::NotFound
             if !request.is_head() && is_excluded_from_cache(images.store(), &repository).unwrap_or(false) =>
         {
@@ -50,8 +51,25 @@ pub(super) async fn read(
                 "no such manifest here, and the cache excludes this repository: see `shoal cache list`";
             OciError::new(Code::ManifestUnknown, message)
         }
+        // Some clients log in only after a challenge, and with their login they may read the manifest to sign or replace it.
+        ImageError::Gate(_)
+            if request.is_head()
+                && request.identity == Identity::ANONYMOUS
+                && request.state.forwarder.is_some() =>
+        {
+            access::challenge(request, &Operation::ReadManifest(name.clone(), reference.clone()), None)
+        }
         error => image_error::convert(request, name, error, OciError::no_such_manifest),
-    };
+    }
+}
+
+pub(super) async fn read(
+    request: &OciRequest<'_>,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> OciResult {
+    let (images, repository, actor) = (&request.state.images, request.repository(name), request.actor());
+    let failed = |error| read_error(request, name, reference, error);
     let mut read = Read {
         purpose: purpose(request),
         needs_content: !request.is_head(),
