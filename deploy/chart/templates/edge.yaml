@@ -116,9 +116,9 @@ spec:
             - |
               {{- if $edge.containerd.noFallback }}
               # The files stay: a restart looks like a removal from here, and must not open a way past the edge.
-              trap exit TERM
+              trap 'exit 0' TERM
               {{- else }}
-              trap 'shoal edge containerd uninstall --dir "$HOSTS_DIR"; exit' TERM
+              trap 'shoal edge containerd uninstall --dir "$HOSTS_DIR"; exit 0' TERM
               {{- end }}
               {{- if $edge.loginSecret }}
               # Kubernetes replaces the files when the Secret changes.
