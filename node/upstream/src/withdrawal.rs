@@ -97,7 +97,10 @@ fn plan_withdrawals(
         return Ok(plans);
     }
     for digest in withdrawn {
-        if state::image::role(&reader, repository, digest)? == Some(Role::Attachment) {
+        // Upstream never had the signatures that the cluster has made.
+        let is_own = state::image::image(&reader, repository, digest)?
+            .is_some_and(|image| image.source() == Source::Cluster);
+        if !is_own && state::image::role(&reader, repository, digest)? == Some(Role::Attachment) {
             plans.extend(ImageDeletion::plan(
                 &reader,
                 repository,

@@ -267,6 +267,8 @@ fn a_fetched_image_and_its_replica_are_signed_only_by_a_rule_that_names_the_cach
         }
         assert!(client.referrers("other/app", &image.digest).is_empty());
     }
+    ground.run("cache refresh named/app:v1");
+    assert_eq!(root.referrers("named/app", &image.digest).len(), 1, "upstream has withdrawn nothing");
 }
 
 /// distribution has no referrers API. Its clients store an index under the fallback tag.
