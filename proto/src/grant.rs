@@ -324,7 +324,7 @@ fn statement_template(right: Right, to: Option<&Grantee>) -> Map<String, Value> 
         }
         Some(group) => {
             template.insert("Principal".to_owned(), "*".into());
-            // A statement that somebody has written by hand must not begin to apply in other regions.
+            // A hand-written statement must not begin to apply in other regions.
             template
                 .insert("Sid".to_owned(), format!("{}{}", right.statement_id(), group.id_suffix()).into());
         }

@@ -14,7 +14,7 @@ use cluster_core::access::{
 };
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Entity, EntityKind};
-use cluster_core::state::immutability::Immutability;
+use cluster_core::state::image::immutability::Immutability;
 use cluster_core::state::principal::{policy, principal_info, robot_token};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;

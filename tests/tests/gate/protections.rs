@@ -29,22 +29,22 @@ enum Way {
     Edge,
 }
 
-/// Which of two images a tag names, after the first and then the second came in by one way.
+/// Number of the image that a tag names, after the first and then the second came in by one way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct Outcome {
     stored: Option<usize>,
-    /// What leaves by the same way.
+    /// By the same way.
     taken_out: Option<usize>,
     without_login: Option<usize>,
 }
 
-/// The first part of a repository's name, and what its rule leaves to be seen.
-const PROTECTIONS: [(&str, Seen); 5] = [
-    ("plain", Seen { stored: Some(2), taken_out: Some(2), without_login: None }),
-    ("immutable", Seen { stored: Some(1), taken_out: Some(1), without_login: None }),
-    ("gated", Seen { stored: Some(2), taken_out: None, without_login: None }),
-    ("public", Seen { stored: Some(2), taken_out: Some(2), without_login: Some(2) }),
-    ("full", Seen { stored: None, taken_out: None, without_login: None }),
+/// The first part of a repository's name, and the outcome under its rule.
+const PROTECTIONS: [(&str, Outcome); 5] = [
+    ("plain", Outcome { stored: Some(2), taken_out: Some(2), without_login: None }),
+    ("immutable", Outcome { stored: Some(1), taken_out: Some(1), without_login: None }),
+    ("gated", Outcome { stored: Some(2), taken_out: None, without_login: None }),
+    ("public", Outcome { stored: Some(2), taken_out: Some(2), without_login: Some(2) }),
+    ("full", Outcome { stored: None, taken_out: None, without_login: None }),
 ];
 
 fn run(node: &Server, line: &str) -> String {
@@ -197,7 +197,7 @@ impl Ways<'_> {
         }
     }
 
-    fn see(&self, way: Way, repository: &str, images: &[Image; 2]) -> Seen {
+    fn see(&self, way: Way, repository: &str, images: &[Image; 2]) -> Outcome {
         let number = |digest: Option<String>| {
             Some(images.iter().position(|image| Some(&image.digest) == digest.as_ref())? + 1)
         };
@@ -208,7 +208,7 @@ impl Ways<'_> {
             Way::Replica => in_region(&self.node.anonymous(), "after"),
             _ => self.node.anonymous(),
         };
-        Seen {
+        Outcome {
             stored: number(stored["imageDetails"][0]["imageDigest"].as_str().map(str::to_owned)),
             taken_out: number(self.take_out(way, repository)),
             without_login: number(pulled(&anonymous, repository)),
@@ -259,7 +259,7 @@ fn each_protection_holds_on_each_way_in_and_out() {
             let taken_out = if (way, protection) == (Cache, "full") { Some(2) } else { expected.taken_out };
             // Replicas and edges follow a moment later.
             wait_for(&repository, CLUSTER_TIMEOUT, || match ways.see(way, &repository, &images) {
-                seen if seen == (Seen { taken_out, ..expected }) => Ok(()),
+                seen if seen == (Outcome { taken_out, ..expected }) => Ok(()),
                 seen if matches!(way, Replication | Replica | Edge) => Err(format!("{seen:?}")),
                 seen => panic!("{repository}: {seen:?}"),
             });

@@ -22,7 +22,6 @@ mod fetched;
 pub mod filtered;
 pub mod history;
 pub mod image;
-pub mod immutability;
 pub mod import;
 pub mod incomplete_blobs;
 pub mod job;

@@ -1,9 +1,9 @@
 //! Makes tags immutable, in one repository or in all that match a pattern. A pattern needs the permission for the whole
-//! registry, or `admin` on the pattern. [`cluster_core::state::immutability`] applies both.
+//! registry, or `admin` on the pattern. [`cluster_core::state::image::immutability`] applies both.
 
 use auth::actor::Actor;
 use cluster_core::record::RegistryDocument;
-use cluster_core::state::immutability::read_rule;
+use cluster_core::state::image::immutability::read_rule;
 use cluster_core::state::patterns::{self, PatternRule};
 use macros::boxed;
 use proto::admin::repositories::{RepositoryInfo, TagMutabilityRequest};

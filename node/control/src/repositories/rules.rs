@@ -5,7 +5,7 @@ use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument, RepositoryRecord};
-use cluster_core::state::immutability::read_rule;
+use cluster_core::state::image::immutability::read_rule;
 use cluster_core::state::{self, patterns};
 use macros::boxed;
 use proto::admin::iam::GrantTarget;

@@ -1,7 +1,7 @@
 //! Keeps pushes and copies from contradicting the source of a move.
 
 use cluster_core::key::RepositoryId;
-use cluster_core::state::immutability::is_immutable;
+use cluster_core::state::image::immutability::is_immutable;
 use proto::name::Reference;
 use store::pull::{find_blob, find_manifest};
 use store::recall::refuse_recalled_manifest;

@@ -173,7 +173,7 @@ impl Outbox {
             return Ok(Some(ManifestRefusal::SizeMismatch(wrong_size)));
         }
         if let Some(tag) = put.tags.first().filter(|_| base.is_some_and(|base| base != put.digest))
-            && state::immutability::is_immutable(reader, repository, tag)?
+            && state::image::immutability::is_immutable(reader, repository, tag)?
         {
             return Ok(Some(ManifestRefusal::TagImmutable(tag.clone())));
         }

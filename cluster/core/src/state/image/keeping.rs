@@ -9,6 +9,7 @@ use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
 use proto::prefetch::ImageSelector;
 
+use super::immutability::Immutability;
 use super::last_use::last_pull_ms;
 use super::lease::is_leased;
 use super::lookup::{Image, MAX_READS, image};
@@ -19,7 +20,6 @@ use super::whole::deleted_with;
 use crate::command::removal::{KeepSettings, Removal};
 use crate::key::RepositoryId;
 use crate::record::{Cause, Source};
-use crate::state::immutability::Immutability;
 use crate::state::records::{StateResult, log_time};
 use crate::state::tag;
 use crate::view::View;
@@ -69,7 +69,7 @@ impl KeepReason {
                 false
             }
 
-            // Whoever may delete at the source could otherwise make room for another image under the tag.
+            // A user who may delete at the source could otherwise make room for another image under the tag.
             (ImmutableOnlyHere(_), Replication { .. }) => true,
             (ImmutableOnlyHere(_), User | Rule(_) | Upstream(_) | Eviction) => false,
 

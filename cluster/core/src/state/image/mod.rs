@@ -10,6 +10,7 @@ mod complete;
 mod count;
 pub(super) mod delete;
 pub(super) mod delete_or_archive;
+pub mod immutability;
 pub(super) mod imported;
 mod keeping;
 mod last_use;

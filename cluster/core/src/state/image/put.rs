@@ -11,6 +11,7 @@ use super::super::manifest::{self, manifest};
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, link, repository, tag, usage};
 use super::arrival::{Arriving, gaps};
+use super::immutability::is_immutable;
 use super::lookup::{MAX_READS, image, put_state, state, tag_origin};
 use super::source::tag_source;
 use super::tag_quota::{self, TagCheck};
@@ -21,7 +22,6 @@ use crate::format_level;
 use crate::key;
 use crate::record::{ImageState, ManifestRecord, ReferrerRecord, StorageClass, TagRecord};
 use crate::record::{Source, TagOrigin};
-use crate::state::immutability::is_immutable;
 use crate::view::{View, ViewMut};
 
 pub(in crate::state) fn push<V: ViewMut>(

@@ -7,14 +7,14 @@ use proto::name::Tag;
 use proto::referrer::is_fallback_tag;
 use proto::settings::{Mutability, TagMutability};
 
-use super::image::{is_list, is_typed};
-use super::manifest::manifest;
-use super::patterns::{self, PatternRule};
-use super::records::StateResult;
-use super::{repository, tag};
+use super::relations::{is_list, is_typed};
 use crate::document::Document as _;
 use crate::key::RepositoryId;
 use crate::record::{RegistryDocument, TagRecord};
+use crate::state::manifest::manifest;
+use crate::state::patterns::{self, PatternRule};
+use crate::state::records::StateResult;
+use crate::state::{repository, tag};
 use crate::view::View;
 
 /// The immutable tags of one repository, which need not exist.
