@@ -33,7 +33,7 @@ enum Way {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Outcome {
     stored: Option<usize>,
-    /// By the same way.
+    /// The image that leaves by the same way.
     taken_out: Option<usize>,
     without_login: Option<usize>,
 }
