@@ -70,6 +70,17 @@ pub(super) fn arn(owner: &Owner, name: &str) -> String {
     format!("arn:aws:iam::{}:robot/{user}/{}", owner.account(), name_in_arn(name))
 }
 
+/// Returns a function that says whether the author of an event is `caller`, or one of its own tokens.
+pub fn is_by(caller: &Caller) -> impl Fn(&str) -> bool + use<> {
+    let tokens = match caller {
+        Caller::Root(account) => Some(arn(&Owner::Root(account.clone()), "")),
+        Caller::User(account, name) => Some(arn(&Owner::User(account.clone(), name.clone()), "")),
+        _ => None,
+    };
+    let own = caller.to_string();
+    move |author| author == own || tokens.as_ref().is_some_and(|start| author.starts_with(start))
+}
+
 fn name_in_arn(name: &str) -> String {
     let plain = |c: char| if c.is_alphanumeric() || "+=,.@_-".contains(c) { c } else { '_' };
     name.chars().take(MAX_NAME_IN_ARN).map(plain).collect()

@@ -3,13 +3,16 @@
 
 mod document;
 
+use std::sync::Arc;
+
 use crate::documents::{Edit, Mode, SettingQuery, retry};
 use crate::integrations::signer;
 use auth::actor::Actor;
+use cluster_core::key::RepositoryId;
 use cluster_core::plan::problems::ungated_replicas;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, patterns::PatternRule};
-use gates::gate::{check_image, scan_for_gate};
+use gates::gate::{GateDecision, check_image, scan_for_gate};
 use gates::scan::advisory_store::advisories;
 use macros::boxed;
 use proto::admin::gate::{
@@ -18,6 +21,7 @@ use proto::admin::gate::{
 use proto::admin::rules::Regions;
 use proto::admin::scan::ScanRequest;
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
+use proto::digest::Digest;
 use proto::finding::Severity;
 use proto::gate::{Exception, Gate, GateMode, GatePattern};
 use proto::identity::RegistryId;
@@ -232,30 +236,34 @@ pub async fn check(control: &Control, actor: &Actor, query: ScanRequest) -> Resu
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)
             .await?;
     state::manifest::manifest(&control.read().await?, &repository, &digest)?.ok_or(Error::NoImage)?;
-    if let Some(recalled) = recall_of_image(&control.store, &repository, &digest)? {
-        let (digest, reasons) = (digest.to_string(), vec![recalled.to_string()]);
-        return Ok(GateCheck {
-            digest,
-            gate: None,
-            mode: None,
-            is_allowed: false,
-            reasons,
-            signers: Vec::new(),
-        });
-    }
-    let decision = check_image(&control.gates, &repository, &digest).await?;
-    let decision = decision.as_deref();
+    let (check, decision) = decide(control, &repository, &digest).await?;
     if let Some(decision) = decision {
-        scan_for_gate(&control.store, &repository, decision).await;
+        scan_for_gate(&control.store, &repository, &decision).await;
     }
-    Ok(GateCheck {
+    Ok(check)
+}
+
+/// Like [`check`], without its permission and without requesting a scan. Also returns the decision, if a gate made one.
+pub(crate) async fn decide(
+    control: &Control,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<(GateCheck, Option<Arc<GateDecision>>)> {
+    let recalled = recall_of_image(&control.store, repository, digest)?;
+    let decision = match recalled {
+        Some(_) => None,
+        None => check_image(&control.gates, repository, digest).await?,
+    };
+    let reasons = decision.iter().flat_map(|decision| &decision.reasons).map(ToString::to_string);
+    let check = GateCheck {
         digest: digest.to_string(),
-        gate: decision.map(|decision| decision.pattern.to_string()),
-        mode: decision.map(|decision| decision.mode),
-        is_allowed: decision.is_none_or(|decision| decision.is_allowed()),
-        reasons: decision.iter().flat_map(|decision| &decision.reasons).map(ToString::to_string).collect(),
-        signers: decision.map(|decision| decision.signers.clone()).unwrap_or_default(),
-    })
+        gate: decision.as_ref().map(|decision| decision.pattern.to_string()),
+        mode: decision.as_ref().map(|decision| decision.mode),
+        is_allowed: recalled.is_none() && decision.as_ref().is_none_or(|decision| decision.is_allowed()),
+        reasons: recalled.iter().map(ToString::to_string).chain(reasons).collect(),
+        signers: decision.as_ref().map(|decision| decision.signers.clone()).unwrap_or_default(),
+    };
+    Ok((check, decision))
 }
 
 fn gate_id(pattern: &str) -> Result<DocumentId> {

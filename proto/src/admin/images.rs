@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::EventInfo;
+use super::gate::GateCheck;
 use super::repositories::FreedSpace;
 use crate::finding::Severity;
 use crate::role::Role;
@@ -138,6 +139,40 @@ pub struct ImageDetails {
     /// Only for Helm charts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chart: Option<HelmChart>,
+    #[serde(default)]
+    pub about: AboutImage,
+}
+
+/// What the pusher says about an image in its annotations, its labels or the metadata of a chart. The texts are not
+/// checked, but cut after 1,000 characters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AboutImage {
+    pub description: Option<String>,
+    /// Place of the source code, usually a URL.
+    pub source: Option<String>,
+    /// Usually an SPDX expression.
+    pub license: Option<String>,
+    /// Revision of the source code, such as a Git commit.
+    pub revision: Option<String>,
+}
+
+/// An image that was pushed or tagged lately.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecentPush {
+    pub event: EventInfo,
+    pub image: ImageInfo,
+    /// `None`: the caller may not read findings, or there was no time to decide.
+    pub gate: Option<GateCheck>,
+}
+
+/// The latest pushes that concern one person, the newest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecentPushes {
+    pub own: Vec<RecentPush>,
+    /// Pushes to repositories to which the person may push too.
+    pub of_others: Vec<RecentPush>,
+    /// Older pushes were not searched. `None`: all events that are kept were.
+    pub since_ms: Option<u64>,
 }
 
 /// Texts of a Helm chart. They are not checked.

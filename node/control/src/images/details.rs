@@ -11,7 +11,7 @@ use cluster_core::state;
 use cluster_core::state::image::{Image, Threat, keep_reasons};
 use macros::boxed;
 use proto::admin::images::{
-    AttachedArtifact, ImageConfiguration, ImageDetails, ImageQuery, LayerInfo, PlatformImage,
+    AboutImage, AttachedArtifact, ImageConfiguration, ImageDetails, ImageQuery, LayerInfo, PlatformImage,
 };
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
@@ -19,7 +19,9 @@ use proto::manifest::Manifest;
 use serde::{Deserialize, Deserializer};
 use store::configuration::configuration_of;
 use store::keep_settings;
+use store::stored_manifest::stored_manifest;
 
+use super::about::{Texts, about};
 use super::helm_chart;
 use super::info::ImageReader;
 use crate::names::{AuthorizedImage, find_image};
@@ -35,20 +37,47 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageQuery) -> Result
     let shows_authors = actor.is_of_account(&repository);
     let (mut details, manifest) =
         tokio::task::block_in_place(|| from_state(control, &repository, &digest, shows_authors))?;
-    if let Some(digest) = configuration_of(&manifest) {
-        let bytes = store::configuration::configuration(&control.store, &repository, digest).await;
-        if let Some(raw) = bytes.and_then(|bytes| serde_json::from_slice::<RawConfiguration>(&bytes).ok()) {
-            let steps = raw.history.iter().filter(|step| !step.empty_layer);
-            for (layer, step) in details.layers.iter_mut().zip(steps) {
-                layer.created_by = step.created_by.clone();
-            }
-            details.configuration = Some(raw.into());
+    let mut texts = vec![manifest.annotations.clone()];
+    if let Some(raw) = read_configuration(control, &repository, &manifest).await {
+        let steps = raw.history.iter().filter(|step| !step.empty_layer);
+        for (layer, step) in details.layers.iter_mut().zip(steps) {
+            layer.created_by = step.created_by.clone();
         }
+        texts.push(raw.config.labels.clone());
+        details.configuration = Some(raw.into());
     }
     let may_read_layers =
         details.image.recalled.is_none() && actor.may(Ecr::GetDownloadUrlForLayer, &repository)?;
-    details.chart = helm_chart::read(control, &repository, &manifest, may_read_layers).await;
+    if let Some((chart, of_chart)) = helm_chart::read(control, &repository, &manifest, may_read_layers).await
+    {
+        details.chart = Some(chart);
+        texts.push(of_chart);
+    }
+    texts.extend(texts_of_platform(control, &repository, &details.images).await.unwrap_or_default());
+    details.about = about(&texts);
     Ok(details)
+}
+
+async fn read_configuration(
+    control: &Control,
+    repository: &RepositoryId,
+    manifest: &Manifest,
+) -> Option<RawConfiguration> {
+    let digest = configuration_of(manifest)?;
+    serde_json::from_slice(&store::configuration::configuration(&control.store, repository, digest).await?)
+        .ok()
+}
+
+/// Returns the annotations and labels of the first stored image of an index. Most builders describe only the platforms.
+async fn texts_of_platform(
+    control: &Control,
+    repository: &RepositoryId,
+    images: &[PlatformImage],
+) -> Option<[Texts; 2]> {
+    let digest = images.iter().find(|image| image.size_bytes.is_some())?.digest.parse().ok()?;
+    let manifest = stored_manifest(&control.store, repository, &digest).ok()??.parse().ok()?;
+    let labels = read_configuration(control, repository, &manifest).await.map(|raw| raw.config.labels);
+    Some([manifest.annotations, labels.unwrap_or_default()])
 }
 
 /// Reads everything except the configuration, which is a blob.
@@ -98,6 +127,7 @@ fn from_state(
         layers: layers.collect(),
         configuration: None,
         chart: None,
+        about: AboutImage::default(),
         attached: attached.collect(),
         indexes: indexes.iter().map(ToString::to_string).collect(),
         source: shows_authors.then(|| image.source().to_string()),

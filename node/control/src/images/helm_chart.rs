@@ -9,6 +9,7 @@ use proto::manifest::Manifest;
 use proto::text_file;
 use serde_json::Value;
 
+use super::about::{self, Texts};
 use crate::Control;
 
 const CONFIGURATION_TYPE: &str = "application/vnd.cncf.helm.config.v1+json";
@@ -17,13 +18,13 @@ const CONTENT_TYPE: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 const MAX_UNPACKED_BYTES: u64 = 8 << 20;
 const MAX_VALUES_BYTES: u64 = 512 << 10;
 
-/// `None`: the manifest is no chart, or no node sends its configuration in time.
+/// Also returns the chart's annotations. `None`: the manifest is no chart, or no node sends its configuration in time.
 pub(super) async fn read(
     control: &Control,
     repository: &RepositoryId,
     manifest: &Manifest,
     with_values: bool,
-) -> Option<HelmChart> {
+) -> Option<(HelmChart, Texts)> {
     let configuration = manifest.blobs.first().filter(|blob| blob.media_type == CONFIGURATION_TYPE)?;
     let chart: Value = serde_json::from_slice(
         &store::configuration::configuration(&control.store, repository, &configuration.digest).await?,
@@ -36,13 +37,14 @@ pub(super) async fn read(
         }
         None => None,
     };
-    Some(HelmChart {
+    let read = HelmChart {
         name: text("name")?,
         version: text("version")?,
         app_version: text("appVersion"),
         description: text("description"),
         values: archive.and_then(|archive| tokio::task::block_in_place(|| values(&archive))),
-    })
+    };
+    Some((read, about::of_chart(&chart)))
 }
 
 /// Returns `NAME/values.yaml`, not that of a subchart.

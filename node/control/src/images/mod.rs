@@ -1,6 +1,7 @@
 //! Copies images between repositories, and protects images and repositories
 //! from deletion. Copying needs the permissions to pull and to push, protection needs the permission to delete.
 
+mod about;
 pub mod batch;
 pub mod deletion;
 pub mod details;
@@ -9,6 +10,7 @@ pub mod history;
 mod info;
 pub mod layers;
 pub mod list;
+pub mod recent_pushes;
 pub mod records;
 pub(crate) mod tag_restore;
 pub mod trash;

@@ -125,6 +125,7 @@ pub(super) fn show(image: ImageArgs) -> Result<String, ClientError> {
 fn describe(details: &ImageDetails) -> String {
     let ImageDetails { repository, image, .. } = details;
     let configuration = details.configuration.clone().unwrap_or_default();
+    let about = details.about.clone();
     let command = [configuration.entrypoint, configuration.command].concat().join(" ");
     let protected = image.protected_until_ms.map(|until| match until {
         u64::MAX => "until `shoal image unprotect`".to_owned(),
@@ -135,6 +136,10 @@ fn describe(details: &ImageDetails) -> String {
         ("Image", format!("{repository}@{}", image.digest)),
         ("Tags", image.tags.join(" ")),
         ("Refused", image.recalled.as_ref().map(ToString::to_string).unwrap_or_default()),
+        ("Description", about.description.unwrap_or_default()),
+        ("Source code", about.source.unwrap_or_default()),
+        ("Revision", about.revision.unwrap_or_default()),
+        ("License", about.license.unwrap_or_default()),
         ("Platforms", kind(image)),
         ("Size", bytes(image.size_bytes)),
         ("Pushed", format_time(image.pushed_ms)),
