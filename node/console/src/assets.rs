@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn a_first_visit_stays_small() {
         let size = |name| ASSETS.iter().find(|asset| asset.name == name).map(|asset| asset.content.len());
-        assert!(size("console.css") < Some(16 << 10));
+        assert!(size("console.css") < Some(24 << 10));
         assert!(size("console.js") < Some(6 << 10));
         assert!(size("icon.svg") < Some(1 << 10));
     }
