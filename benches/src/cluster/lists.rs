@@ -87,6 +87,12 @@ fn paths(count: u64) -> Vec<String> {
         format!("/repositories/{REPOSITORY}?order=name"),
         format!("/repositories/{REPOSITORY}?q=t0000000"),
         format!("/repositories/{REPOSITORY}?view=history"),
+        format!("/repositories/{REPOSITORY}:t{last:08}"),
+        format!("/repositories/{REPOSITORY}:t{last:08}?view=compare"),
+        format!("/repositories/{REPOSITORY}:t{last:08}?do=copy"),
+        "/settings/backups".to_owned(),
+        "/settings/imports".to_owned(),
+        "/settings/exports".to_owned(),
         "/events".to_owned(),
         "/usage".to_owned(),
     ];

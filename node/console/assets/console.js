@@ -89,11 +89,13 @@ function quote(text) {
 function updateCommand(form) {
   const values = new FormData(form);
   for (const part of form.querySelectorAll("[data-field]")) {
-    const { field, argument, missing, words } = part.dataset;
+    const { field, argument, missing, unset, words, joined } = part.dataset;
     const value = (values.get(field) ?? "").trim() || missing;
     const all = (words === undefined ? [value] : value.split(/[\s,]/)).filter((word) => word && argument);
     const template = (word) => (word.startsWith("-") ? argument.replace(" {}", "={}") : argument);
     part.textContent = all.map((word) => ` ${template(word).replace("{}", () => quote(word))}`).join("");
+    if (unset && !value) part.textContent = ` --unset ${unset}`;
+    if (joined !== undefined) part.textContent = part.textContent.trimStart();
   }
   const positional = [...form.querySelectorAll("[data-positional]")];
   const last = form.querySelector("[data-last]");

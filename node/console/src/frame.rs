@@ -1,5 +1,6 @@
 //! The frame around the content of every page: search field, navigation, user and sign-out.
 
+use crate::icon::{self, Icon};
 use crate::link::link;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -10,18 +11,27 @@ pub enum Section {
     Teams,
     Events,
     Cluster,
+    /// Part of the cluster's pages, with a permission of its own.
+    Jobs,
     Settings,
     Access,
 }
 
 /// Links in the header, in this order.
-const NAVIGATION: [(Section, &str, &str); 6] = [
-    (Section::Repositories, "Repositories", "/repositories"),
-    (Section::Teams, "Teams", "/teams"),
-    (Section::Events, "Events", "/events"),
-    (Section::Cluster, "Cluster", "/cluster"),
-    (Section::Settings, "Settings", "/settings"),
-    (Section::Access, "Access", "/access"),
+const NAVIGATION: [(Section, &str, Icon, &str); 6] = [
+    (Section::Repositories, "Repositories", icon::BOX, "/repositories"),
+    (Section::Teams, "Teams", icon::PEOPLE, "/teams"),
+    (Section::Events, "Events", icon::PULSE, "/events"),
+    (Section::Cluster, "Cluster", icon::SERVERS, "/cluster"),
+    (Section::Settings, "Settings", icon::SLIDERS, "/settings"),
+    (Section::Access, "Access", icon::KEY, "/access"),
+];
+const CLUSTER_TABS: [(Section, &str, Icon, &str); 5] = [
+    (Section::Cluster, "Nodes", icon::SERVERS, "/cluster"),
+    (Section::Cluster, "Edges", icon::GLOBE, "/edges"),
+    (Section::Cluster, "Rollouts", icon::UP, "/rollouts"),
+    (Section::Jobs, "Jobs", icon::CLOCK, "/jobs"),
+    (Section::Cluster, "Usage", icon::COLUMNS, "/usage"),
 ];
 
 /// Data that the layout needs. The default is the frame for visitors without a session.
@@ -55,15 +65,35 @@ pub struct NavigationLink {
     pub is_current: bool,
 }
 
+/// Link to one of several pages about the same thing, for `tabs.html`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tab {
+    pub name: &'static str,
+    pub icon: Icon,
+    pub address: String,
+    pub is_current: bool,
+}
+
+impl Tab {
+    /// `current` is the name of the page's own tab.
+    pub(crate) fn new(name: &'static str, icon: Icon, address: String, current: &str) -> Self {
+        Self { name, icon, address, is_current: name == current }
+    }
+}
+
 impl Frame {
-    pub fn navigation(&self) -> Vec<NavigationLink> {
-        let entry = |(section, name, path): (Section, &'static str, &str)| NavigationLink {
-            name,
-            address: self.link(path, &[]),
-            is_current: section == self.section,
-        };
-        let is_open = |(section, ..): &(Section, &str, &str)| !self.closed_sections.contains(section);
-        NAVIGATION.into_iter().filter(is_open).map(entry).collect()
+    pub fn navigation(&self) -> Vec<Tab> {
+        let current = NAVIGATION.iter().find(|(section, ..)| *section == self.section);
+        self.open_tabs(&NAVIGATION, current.map_or("", |(_, name, ..)| name))
+    }
+
+    pub fn cluster_tabs(&self, current: &str) -> Vec<Tab> {
+        self.open_tabs(&CLUSTER_TABS, current)
+    }
+
+    fn open_tabs(&self, tabs: &[(Section, &'static str, Icon, &str)], current: &str) -> Vec<Tab> {
+        let open = tabs.iter().filter(|(section, ..)| !self.closed_sections.contains(section));
+        open.map(|(_, name, icon, path)| Tab::new(name, *icon, self.page(path), current)).collect()
     }
 
     /// Like [`Self::link`], without parameters.

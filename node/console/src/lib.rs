@@ -8,6 +8,7 @@ pub mod chart;
 pub mod columns;
 pub mod commands;
 pub mod frame;
+pub mod icon;
 pub mod link;
 pub mod pages;
 pub mod picture;

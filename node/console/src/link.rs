@@ -26,6 +26,14 @@ pub fn is_web_address(text: &str) -> bool {
     text.starts_with("https://") || text.starts_with("http://")
 }
 
+/// Whether a pusher's text may become a link: it uses HTTPS, and shows plainly where it leads.
+pub fn is_plain_https(text: &str) -> bool {
+    let host = text.strip_prefix("https://").and_then(|rest| rest.split(['/', '?', '#']).next());
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\\\"'<>".contains(&byte));
+    // `https://git.example@other.example` leads to the second name.
+    is_plain && host.is_some_and(|host| !host.is_empty() && !host.contains('@'))
+}
+
 /// Appends `text` with all characters encoded that can have a meaning in a query (RFC 3986, 2.3).
 fn encode(text: &str, address: &mut String) {
     for byte in text.bytes() {
@@ -41,6 +49,25 @@ fn encode(text: &str, address: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_plain_https_addresses_become_links() {
+        assert!(is_plain_https("https://git.example:8443/a/b@v1?c=d#e"));
+        for text in [
+            "http://git.example",
+            "javascript:alert(1)//https://",
+            " https://git.example",
+            "https://",
+            "https:///x",
+            "https://git.example@other.example",
+            "https://other.example\\.git.example",
+            "https://git.example/\"><b>",
+            "https://g\u{456}t.example",
+            "git@git.example:a/b",
+        ] {
+            assert!(!is_plain_https(text), "{text}");
+        }
+    }
 
     #[test]
     fn values_are_encoded_and_empty_ones_left_out() {

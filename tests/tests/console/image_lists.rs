@@ -15,7 +15,7 @@ fn the_server_searches_and_sorts_tags() {
     let cookie = sign_in(node().user(), node().password());
     let tags = |query: &str| {
         let page = get(&format!("/repositories/{repository}?{query}"), &cookie).text();
-        let link = format!(r#"><a href="/repositories/{repository}:"#);
+        let link = format!(r#"><a class="cut" href="/repositories/{repository}:"#);
         let rows = page.split(link.as_str()).skip(1).filter_map(|row| row.split('"').next());
         rows.collect::<Vec<_>>().join(" ")
     };

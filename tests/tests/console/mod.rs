@@ -9,6 +9,7 @@ mod pages;
 mod providers;
 mod sessions;
 pub(crate) mod settings;
+mod shipping;
 
 use std::sync::LazyLock;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::cluster::run_shoal;
-use tests::console::sign_in_at;
+use tests::console::{plain_text, sign_in_at};
 use tests::content;
 use tests::layout::tar;
 use tests::process::run_command;
@@ -103,22 +103,29 @@ fn the_packages_of_a_scanned_image_are_listed() {
             .header("cookie", &cookie)
             .send()
     };
-    assert!(page("packages").assert_status(404).text().contains("not scanned yet"));
-    assert!(!page("findings").text().contains("All packages"));
+    assert!(page("packages").assert_status(200).text().contains("not scanned yet"));
     assert!(run_shoal(&server, &["scan", "run", "team/app:v1"]).status.success());
-    assert!(page("findings").text().contains("All packages"));
     let listed = page("packages").assert_status(200).text();
     for text in ["2 packages<", "shoaltest", "1.0-1", "var/lib/dpkg/status"] {
         assert!(listed.contains(text), "{text}: {listed}");
     }
     assert!(!listed.contains("<b>"), "{listed}");
     let image = page("").assert_status(200).text();
-    assert!(image.contains("partly scanned") && image.contains("All packages"), "{image}");
+    assert!(image.contains("partly scanned"), "{image}");
     let all = page("findings&format=csv").assert_status(200).text();
     assert!(all.contains(r#""urllib3","'1.24.1""#), "{all}");
     assert_eq!(page("findings&format=csv&q=no-such-package").text().lines().count(), 1);
     assert!(page("findings&q=no-such-package").text().contains("0 of "));
     let overview = server.anonymous().get("/").header("cookie", &cookie).send().text();
     assert!(overview.contains("of 1 scanned image") && !overview.contains("unknown"), "{overview}");
+    let newer = tar(&[("opt/urllib3-2.0.7.dist-info/METADATA", 0o644, b"Name: urllib3\nVersion: 2.0.7\n")]);
+    server.root().push_layers("team/app", Some("v2"), b"{}", &[&newer]);
+    assert!(run_shoal(&server, &["scan", "run", "team/app:v2"]).status.success());
+    let compared = plain_text(&page("compare&with=v2").assert_status(200).text());
+    for text in
+        ["new CVE-2023-43804 high urllib3 1.24.1", "changed urllib3 2.0.7 1.24.1", "v1 is partly scanned"]
+    {
+        assert!(compared.contains(text), "{text}: {compared}");
+    }
     run_scripts("scan_scripts", &[&server], "team/app");
 }

@@ -3,13 +3,14 @@
 use std::process::Command;
 
 use serde_json::json;
-use tests::cluster::CLUSTER_TIMEOUT;
+use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::console::{form, form_token_at, plain_text, sign_in_at, submit};
 use tests::issuer::{Issuer, allow_loopback};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user};
 use tests::raw::HttpResponse;
 use tests::server::shoal_binary;
+use tests::wait::wait_for;
 use tests::{Server, ServerOptions, wait_until};
 
 use crate::console::pages::{run_in_browser, run_scripts};
@@ -194,6 +195,83 @@ fn each_form_and_its_command_make_the_same_change() {
 }
 
 #[test]
+fn an_edit_begins_with_the_present_values_and_keeps_what_its_form_lacks() {
+    let node = start_node();
+    let root = Browser::new(&node, node.user(), node.password());
+    let shoal = |line: &str| {
+        let output = run_shoal(&node, &line.split(' ').collect::<Vec<_>>());
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    root.send(
+        "webhooks",
+        "do=set&name=chat&url=http://127.0.0.1:1/x&kinds=tag.moved&authorization=SECRET",
+        "",
+    );
+    shoal("webhook update chat --except-tag pr-*");
+    let command = root.command("webhooks", "do=update&name=chat");
+    assert!(
+        command.contains("chat http://127.0.0.1:1/x") && command.contains("--kind tag.moved"),
+        "{command}"
+    );
+    let before = shoal("webhook show chat");
+    shoal(command.trim_start_matches("shoal "));
+    assert_eq!(shoal("webhook show chat"), before, "{command}");
+    let moved = root.send("webhooks", "do=update&name=chat&url=http://127.0.0.1:2/x", "");
+    assert!(moved.assert_status(400).text().contains("is for another server"));
+    root.send("webhooks", "do=update&name=chat&url=http://127.0.0.1:1/y", "").assert_status(200);
+    let shown = shoal("webhook show chat -o json");
+    assert!(
+        shown.contains("pr-*") && shown.contains("(encrypted)") && !shown.contains("tag.moved"),
+        "{shown}"
+    );
+
+    shoal("cache add http://127.0.0.1:1 --prefix hub --cool-down 90d --new-images refuse");
+    let command = root.command("caches", "do=update&prefix=hub");
+    assert!(command.ends_with("--unset tag-ttl --cool-down 90d"), "{command}");
+    shoal(command.trim_start_matches("shoal "));
+    root.send("caches", "do=update&prefix=hub&cool_down=3d", "").assert_status(200);
+    assert!(root.rows("caches").contains("cool-down of 3 days refuses new images"));
+    root.send("caches", "do=update&prefix=hub&deny=old/*", "").assert_status(200);
+    assert!(!root.rows("caches").contains("cool-down") && root.rows("caches").contains("not old/*"));
+    root.get("/settings/caches?do=update&prefix=other").assert_status(404);
+}
+
+#[test]
+fn backups_imports_and_exports_show_why_they_fail() {
+    let (node, source) = (start_node(), start_node());
+    let root = Browser::new(&node, node.user(), node.password());
+    assert!(root.get("/settings/backups").text().contains("No backups are scheduled"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let (missing, password) = (folder.path().join("missing"), folder.path().join("password"));
+    std::fs::write(&password, source.password()).expect("a file");
+    for line in [
+        format!("backup schedule {} --every 6h", missing.display()),
+        format!(
+            "import set old {} --prefix old --upstream-user root --upstream-password-file {}",
+            source.url(),
+            password.display()
+        ),
+        "export set mirror http://127.0.0.1:1".to_owned(),
+    ] {
+        run_shoal(&node, &line.split(' ').collect::<Vec<_>>());
+    }
+    for (topic, text) in
+        [("backups", "does not exist on this node"), ("imports", "copied"), ("exports", "failing")]
+    {
+        wait_for(text, CLUSTER_TIMEOUT, || {
+            let rows = root.rows(topic);
+            if rows.contains(text) { Ok(()) } else { Err(rows) }
+        });
+    }
+    for page in ["imports?name=old", "exports?name=mirror"] {
+        assert!(
+            root.get(&format!("/settings/{page}")).assert_status(200).text().contains("No image was refused")
+        );
+    }
+}
+
+#[test]
 fn a_form_shows_what_it_drops_before_it_saves() {
     let node = start_node();
     let root = Browser::new(&node, node.user(), node.password());
@@ -324,7 +402,7 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
     ] {
         assert!(!lead.get(path).assert_status(200).text().contains("payroll"), "{path}");
     }
-    for topic in topics[4..].iter().chain(&["audit"]) {
+    for topic in topics[4..].iter().chain(&["imports", "exports", "backups", "audit"]) {
         lead.get(&format!("/settings/{topic}")).assert_status(403);
     }
     lead.get("/teams/payroll").assert_status(404);

@@ -153,7 +153,9 @@ impl Operation {
             Self::Retag(..) | Self::ListTags(_) => &[Oci, OciToken, Ecr, Admin],
             Self::Delete(..) => &[Oci, OciToken, Ecr, Admin, Console],
             Self::Restore(..) | Self::Protect(..) | Self::Unprotect(..) => &[Admin, Console],
-            Self::Copy(..) | Self::Expire(..) => &[Admin],
+            // The console copies within one registry.
+            Self::Copy(Repo::Replica, _) | Self::Expire(..) => &[Admin],
+            Self::Copy(..) => &[Admin, Console],
             Self::Archive(..) | Self::Activate(..) => &[Ecr],
             Self::DeleteRepository(_) => &[Ecr, Admin],
             Self::ListRepositories => &[Oci, Admin],

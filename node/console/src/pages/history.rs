@@ -2,11 +2,13 @@
 
 use askama::Template;
 use proto::admin::event::EventInfo;
-use proto::admin::images::{ImageChange, ImageHistory};
+use proto::admin::images::{AboutImage, ImageChange, ImageHistory};
 
+use super::about::About;
 use super::image::{ChangeKind, TextLink};
 use super::paging::Paging;
-use crate::frame::Frame;
+use super::repository::{RepositoryPermissions, tabs};
+use crate::frame::{Frame, Tab};
 use crate::text::{DisplayTime, author, short_digest, shorten};
 
 #[derive(Template)]
@@ -15,8 +17,8 @@ pub struct HistoryPage {
     frame: Frame,
     name: String,
     repositories: String,
-    /// Address of the list of images.
-    images: String,
+    about: About,
+    tabs: Vec<Tab>,
     path: String,
     tag: String,
     /// Address of this page without the tag filter.
@@ -46,7 +48,7 @@ impl HistoryPage {
         repository: &str,
         history: &ImageHistory,
         (tag, before): (&str, &str),
-        may_change: bool,
+        permissions: RepositoryPermissions,
         now_ms: u64,
     ) -> Self {
         let path = format!("/repositories/{repository}");
@@ -58,11 +60,13 @@ impl HistoryPage {
             next: history.next.map(|next| link(tag, &next.to_string())),
             is_later: !before.is_empty(),
         };
-        let rows = history.changes.iter().map(|change| row(&frame, &path, change, may_change, now_ms));
+        let rows =
+            history.changes.iter().map(|change| row(&frame, &path, change, permissions.may_push, now_ms));
         Self {
             name: shorten(repository),
             repositories: frame.link("/repositories", &[]),
-            images: frame.link(&path, &[]),
+            about: About::default(),
+            tabs: tabs(&frame, repository, permissions, "History"),
             tag: tag.to_owned(),
             everything: link("", ""),
             rows: rows.collect(),
@@ -70,6 +74,10 @@ impl HistoryPage {
             path,
             frame,
         }
+    }
+
+    pub fn described_by(self, about: &AboutImage) -> Self {
+        Self { about: About::new(about), ..self }
     }
 }
 
@@ -149,9 +157,16 @@ mod tests {
 
     fn page(changes: Vec<ImageChange>, may_change: bool) -> String {
         let history = ImageHistory { changes, next: Some(7) };
-        HistoryPage::new(Frame::default(), "team/app", &history, ("latest", ""), may_change, 0)
-            .render()
-            .expect("a page")
+        HistoryPage::new(
+            Frame::default(),
+            "team/app",
+            &history,
+            ("latest", ""),
+            RepositoryPermissions { may_push: may_change, ..Default::default() },
+            0,
+        )
+        .render()
+        .expect("a page")
     }
 
     #[test]

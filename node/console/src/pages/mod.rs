@@ -1,5 +1,6 @@
 //! One struct for each page, with the texts that its template inserts.
 
+mod about;
 mod access;
 mod change;
 mod cluster;
@@ -8,8 +9,10 @@ mod edges;
 mod events;
 mod fetch;
 mod fleet;
+mod gate;
 mod history;
 mod image;
+mod image_row;
 mod image_search;
 mod job;
 mod jobs;
@@ -19,6 +22,7 @@ mod node;
 mod operation;
 mod overview;
 mod paging;
+mod recent_pushes;
 mod repositories;
 mod repository;
 mod rollouts;
@@ -36,9 +40,10 @@ pub use edges::EdgesPage;
 pub use events::{EventFilter, EventsPage};
 pub use history::HistoryPage;
 pub use image::{
-    ChangeKind, DELETE_IMAGES, FindingFilter, FindingsPage, ImageFacts, ImagePage, ImageRights,
-    ListedPackage, PackagesPage, findings_csv,
+    ChangeKind, ComparedImage, ComparisonPage, CopyForm, CopyPage, DELETE_IMAGES, FindingFilter,
+    FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage, findings_csv,
 };
+pub use image_row::main_tag;
 pub use image_search::ImageSearchPage;
 pub use job::JobPage;
 pub use jobs::{JobSearchPage, JobsPage};
@@ -46,10 +51,10 @@ pub use message::MessagePage;
 pub use new_repository::NewRepositoryPage;
 pub use node::NodePage;
 pub use operation::Operation;
-pub use overview::{OverviewFacts, OverviewPage};
+pub use overview::{ExpiringToken, OverviewFacts, OverviewPage};
 pub use paging::PAGE_SIZE;
 pub use repositories::{RepositoriesPage, RepositoryFilter, RepositoryListRights};
-pub use repository::{ImageFilter, RepositoryPage, RepositoryPermissions};
+pub use repository::{COMPARE_IMAGES, ImageFilter, RepositoryPage, RepositoryPermissions};
 pub use rollouts::{RolloutPage, RolloutsPage};
 pub use sign_in::{AuthorizePage, SignInPage};
 pub use team::{TeamPage, TeamsPage};

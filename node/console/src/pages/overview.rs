@@ -1,15 +1,18 @@
-//! The first page: whether clients can push and pull, problems with their remedies, how to push, and the last changes.
+//! The first page: whether clients can push and pull, problems with their remedies, the user's recent pushes and expiring
+//! tokens, how to push, and the last changes.
 
 use askama::Template;
 use proto::admin::event::EventInfo;
 use proto::admin::finding_totals::FindingTotals;
+use proto::admin::images::RecentPushes;
 use proto::admin::repositories::RepositoryList;
 use proto::admin::usage::Usage;
 use proto::admin::{ClusterProblem, Health, Status};
 
 use super::fetch::node_name;
 use super::image::TextLink;
-use super::repository::worst_findings;
+use super::image_row::worst_findings;
+use super::recent_pushes::{self, PushRow};
 use super::totals::{self, Tile};
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
@@ -24,6 +27,12 @@ pub struct OverviewPage {
     frame: Frame,
     state: ServiceState,
     problems: Vec<ProblemRow>,
+    /// Names and ends.
+    tokens: Vec<(String, DisplayTime)>,
+    own_pushes: Vec<PushRow>,
+    other_pushes: Vec<PushRow>,
+    /// Time before which no pushes were searched.
+    searched_since: Option<DisplayTime>,
     tiles: Vec<Tile>,
     first_push: FirstPush,
     changes: Option<Vec<ChangeRow>>,
@@ -45,8 +54,16 @@ pub struct OverviewFacts<'a> {
     /// Repositories of a user who may not see the usage.
     pub repositories: Option<&'a RepositoryList>,
     pub findings: Option<&'a FindingTotals>,
+    pub pushes: &'a RecentPushes,
+    pub tokens: &'a [ExpiringToken],
     pub address: &'a RegistryAddress,
     pub now_ms: u64,
+}
+
+/// A token of the user that ends soon.
+pub struct ExpiringToken {
+    pub name: String,
+    pub ends_ms: u64,
 }
 
 /// Whether clients can push and pull, for `health.html`.
@@ -88,6 +105,8 @@ impl OverviewPage {
             usage,
             repositories,
             findings,
+            pushes,
+            tokens,
             address,
             now_ms,
         } = facts;
@@ -98,6 +117,13 @@ impl OverviewPage {
         Self {
             state: ServiceState::new(obstacles, *status, *last_health),
             problems: status.map(|status| problem_rows(&frame, status, *now_ms)).unwrap_or_default(),
+            tokens: tokens
+                .iter()
+                .map(|token| (shorten(&token.name), DisplayTime::new(token.ends_ms, *now_ms)))
+                .collect(),
+            own_pushes: recent_pushes::rows(&frame, &pushes.own, *now_ms),
+            other_pushes: recent_pushes::rows(&frame, &pushes.of_others, *now_ms),
+            searched_since: pushes.since_ms.map(|since_ms| DisplayTime::new(since_ms, *now_ms)),
             tiles,
             first_push: address.first_push(&frame),
             changes: events
@@ -227,6 +253,8 @@ mod tests {
             usage: None,
             repositories: None,
             findings: None,
+            pushes: &RecentPushes::default(),
+            tokens: &[],
             address: &address,
             now_ms: 60_000,
         };

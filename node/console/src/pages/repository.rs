@@ -1,21 +1,20 @@
 //! The images of a repository.
 
-use std::collections::BTreeMap;
-
 use askama::Template;
-use proto::admin::images::{ImageInfo, ImageList, ImageOrder};
+use proto::admin::images::{AboutImage, ImageList, ImageOrder};
 use proto::admin::repositories::RepositoryInfo;
-use proto::finding::Severity;
 
+use super::about::About;
+use super::image_row::ImageRow;
 use super::paging::Paging;
 use super::settings::Topic;
-use super::severity::{SeverityBadge, badges};
 use crate::commands::{FirstPush, RegistryAddress};
-use crate::frame::Frame;
-use crate::text::{DisplayTime, author, count, short_digest, shorten, size};
+use crate::frame::{Frame, Tab};
+use crate::icon;
+use crate::text::{count, shorten, size};
 
-/// Maximum number of tags in one row, besides the first. The page of the image shows more.
-const MAX_TAGS: usize = 8;
+/// Value of the parameter `do` that compares the selected images.
+pub const COMPARE_IMAGES: &str = "compare";
 
 #[derive(Template)]
 #[template(path = "repository.html")]
@@ -24,10 +23,10 @@ pub struct RepositoryPage {
     name: String,
     summary: String,
     repositories: String,
-    history: String,
-    /// Address of the repository's row in the settings.
-    retention: Option<String>,
+    about: About,
+    tabs: Vec<Tab>,
     may_delete: bool,
+    may_compare: bool,
     path: String,
     prefix: String,
     /// Names and values of the other parameters, which stay when the user enters another prefix.
@@ -56,35 +55,14 @@ pub struct ImageFilter {
 pub struct RepositoryPermissions {
     pub may_delete: bool,
     pub may_configure: bool,
+    pub may_pull: bool,
+    pub may_push: bool,
 }
 
 struct Choice {
     name: &'static str,
     address: String,
     is_current: bool,
-}
-
-struct ImageRow {
-    /// The first tag, or the digest.
-    name: String,
-    address: String,
-    more_tags: Vec<String>,
-    has_hidden_tags: bool,
-    platforms: String,
-    size: String,
-    pushed: DisplayTime,
-    author: String,
-    last_pull: Option<DisplayTime>,
-    digest: String,
-    short_digest: String,
-    findings: Vec<SeverityBadge>,
-    /// Says that there are no findings, or why there may be more.
-    scan_state: &'static str,
-    has_signature: bool,
-    has_sbom: bool,
-    is_archived: bool,
-    is_refused: bool,
-    is_recalled: bool,
 }
 
 impl ImageFilter {
@@ -135,9 +113,10 @@ impl RepositoryPage {
         };
         let fields = filter.choices().map(|(name, value)| (name, value.to_owned()));
         let fields = fields.into_iter().chain([("registry", frame.registry.clone())]);
-        let rows = list.images.iter().map(|image| {
-            image_row(&frame, &repository.name, &with_searched_tags_first(image, filter), now_ms)
-        });
+        let rows = list
+            .images
+            .iter()
+            .map(|image| ImageRow::new(&frame, &repository.name, image, &filter.tag_prefix, now_ms));
         Self {
             name: shorten(&repository.name),
             summary: format!(
@@ -147,10 +126,9 @@ impl RepositoryPage {
                 size(repository.size_bytes)
             ),
             repositories: frame.link("/repositories", &[]),
-            history: frame.link(&path, &[("view", "history")]),
-            retention: permissions
-                .may_configure
-                .then(|| Topic::Retention.link(&frame, &[("q", &repository.name)])),
+            about: About::default(),
+            tabs: tabs(&frame, &repository.name, permissions, "Images"),
+            may_compare: permissions.may_pull && list.images.len() > 1,
             may_delete: permissions.may_delete,
             prefix: filter.tag_prefix.clone(),
             kept_fields: fields.filter(|(_, value)| !value.is_empty()).collect(),
@@ -165,74 +143,29 @@ impl RepositoryPage {
             frame,
         }
     }
-}
 
-/// Moves the tags that match the search to the front, because a row is named after its first tag.
-fn with_searched_tags_first(image: &ImageInfo, filter: &ImageFilter) -> ImageInfo {
-    let mut image = image.clone();
-    image.tags.sort_by_key(|tag| !tag.starts_with(&filter.tag_prefix));
-    image
-}
-
-fn image_row(frame: &Frame, repository: &str, image: &ImageInfo, now_ms: u64) -> ImageRow {
-    let reference = match image.tags.first() {
-        Some(tag) => format!("{repository}:{tag}"),
-        None => format!("{repository}@{}", image.digest),
-    };
-    let platforms: Vec<String> = image.platforms.iter().map(|platform| platform_name(platform)).collect();
-    let findings = image.findings.as_ref().map(badges).unwrap_or_default();
-    ImageRow {
-        name: image.tags.first().map_or_else(|| "untagged".to_owned(), |tag| shorten(tag)),
-        address: frame.link(&format!("/repositories/{reference}"), &[]),
-        more_tags: image.tags.iter().skip(1).take(MAX_TAGS).map(|tag| shorten(tag)).collect(),
-        has_hidden_tags: image.tags.len() > 1 + MAX_TAGS,
-        platforms: shorten(&platforms.join(" ")),
-        size: size(image.size_bytes),
-        pushed: DisplayTime::new(image.pushed_ms, now_ms),
-        author: image.pushed_by.as_deref().map(author).unwrap_or_default(),
-        last_pull: image.last_pulled_ms.map(|pulled_ms| DisplayTime::new(pulled_ms, now_ms)),
-        digest: image.digest.clone(),
-        short_digest: short_digest(&image.digest),
-        scan_state: match &image.findings {
-            None => "not scanned",
-            Some(_) if image.partly_scanned => "partly scanned",
-            Some(_) if findings.is_empty() => "none known",
-            Some(_) => "",
-        },
-        findings,
-        has_signature: image.has_signature,
-        has_sbom: image.has_sbom,
-        is_archived: image.archived,
-        is_recalled: image.recalled.is_some(),
-        is_refused: image.refused_by_gate == Some(true),
+    pub fn described_by(self, about: &AboutImage) -> Self {
+        Self { about: About::new(about), ..self }
     }
 }
 
-/// Removes the prefix `linux/`, which most platforms have.
-fn platform_name(platform: &str) -> String {
-    platform.strip_prefix("linux/").unwrap_or(platform).to_owned()
-}
-
-pub(super) fn finding_counts(image: &ImageInfo) -> String {
-    match &image.findings {
-        None => "not scanned".to_owned(),
-        Some(counts) if image.partly_scanned => format!("{}, partly scanned", worst_findings(counts)),
-        Some(counts) => worst_findings(counts),
-    }
-}
-
-/// Returns the counts of the two highest severities that have findings, and of unrated findings, such as
-/// `1 critical, 3 high`.
-pub(super) fn worst_findings(counts: &BTreeMap<Severity, u32>) -> String {
-    let counts = counts.iter().rev().filter(|(_, count)| **count > 0).enumerate();
-    let counts = counts.filter(|(rank, (severity, _))| *rank < 2 || **severity == Severity::Undefined);
-    let texts: Vec<String> =
-        counts.map(|(_, (severity, count))| format!("{count} {}", severity.word())).collect();
-    if texts.is_empty() { "none known".to_owned() } else { texts.join(", ") }
+/// Returns the tabs of the pages about a repository.
+pub(super) fn tabs(frame: &Frame, name: &str, permissions: RepositoryPermissions, current: &str) -> Vec<Tab> {
+    let path = format!("/repositories/{name}");
+    let retention = Tab::new("Retention", icon::TRASH, Topic::Retention.link(frame, &[("q", name)]), current);
+    let tabs = [
+        Tab::new("Images", icon::TAG, frame.page(&path), current),
+        Tab::new("History", icon::CLOCK, frame.link(&path, &[("view", "history")]), current),
+    ];
+    tabs.into_iter().chain(permissions.may_configure.then_some(retention)).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use proto::admin::images::ImageInfo;
+    use proto::finding::Severity;
     use proto::settings::TagMutability;
 
     use super::*;
@@ -317,7 +250,16 @@ mod tests {
     fn a_search_names_a_row_after_the_searched_tag() {
         let filter = ImageFilter { tag_prefix: "v7".to_owned(), ..ImageFilter::default() };
         let html = page(vec![image(&["latest", "v7"])], &filter);
-        assert!(html.contains(r#"team/app:v7">v7<"#), "{html}");
+        assert!(html.contains(r#"team/app:v7" title="v7">v7<"#), "{html}");
+    }
+
+    #[test]
+    fn a_row_is_named_after_a_hash_only_if_it_has_no_other_tag() {
+        let hash = "3f1c9ab20d".repeat(4);
+        let html =
+            page(vec![image(&[&hash, "sha-3f1c9ab", "v7"]), image(&["20270105"])], &ImageFilter::default());
+        assert!(html.contains("team/app:v7\"") && html.contains("team/app:20270105\""), "{html}");
+        assert!(html.contains(&format!(r#"class="tag cut" title="{hash}">{hash}<"#)), "{html}");
     }
 
     #[test]

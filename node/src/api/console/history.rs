@@ -7,10 +7,10 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use control::{Error, Result, images};
 use proto::admin::images::ImageHistoryQuery;
-use proto::ecr::OperationName as Ecr;
 use proto::name::RepositoryName;
 
 use super::reply;
+use super::repositories::{about, permissions};
 use super::request::PageRequest;
 
 pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result<Response> {
@@ -24,8 +24,11 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
         whole_images: true,
     };
     let history = images::history::show(request.control(), &request.actor, query).await?;
-    let may_put = request.may_change(Ecr::PutImage, &request.repository(name))?;
+    let permissions = permissions(request, name)?;
     let frame = request.frame(Section::Repositories);
-    let page = HistoryPage::new(frame, name.as_str(), &history, (tag, before), may_put, request.now_ms());
-    Ok(reply::html(StatusCode::OK, render(&page)))
+    let page = HistoryPage::new(frame, name.as_str(), &history, (tag, before), permissions, request.now_ms());
+    Ok(reply::html(
+        StatusCode::OK,
+        render(&page.described_by(&about(request, name).await.unwrap_or_default())),
+    ))
 }

@@ -17,8 +17,8 @@ use proto::name::Reference;
 use super::form::Parameters;
 use super::image_name::ImageName;
 use super::images::details;
-use super::reply;
 use super::request::PageRequest;
+use super::{image_copy, reply};
 
 /// Returns the ECR action that a change needs.
 fn needed_action(kind: ChangeKind) -> Ecr {
@@ -26,6 +26,8 @@ fn needed_action(kind: ChangeKind) -> Ecr {
         ChangeKind::Scan => Ecr::StartImageScan,
         ChangeKind::Protect | ChangeKind::Unprotect | ChangeKind::Delete => Ecr::BatchDeleteImage,
         ChangeKind::PutBack | ChangeKind::Restore => Ecr::PutImage,
+        // The target is not known yet.
+        ChangeKind::Copy => Ecr::BatchGetImage,
     }
 }
 
@@ -52,6 +54,7 @@ pub(super) async fn confirm(request: &PageRequest, image: &ImageName, kind: Chan
             let current = current_digest(request, image).await?;
             ChangePage::confirm_move(frame, &name, &to.to_string(), &current)
         }
+        ChangeKind::Copy => return image_copy::ask(request, image).await,
         _ => ChangePage::confirm_image_change(frame, &name, kind),
     };
     Ok(reply::html(StatusCode::OK, render(&page)))
@@ -107,6 +110,7 @@ pub(super) async fn change(
             let restored = undo(request, &name, Some((to, current.clone()))).await?;
             ChangePage::moved(frame, &name, &restored, &current)
         }
+        ChangeKind::Copy => return image_copy::copy(request, image, form).await,
         ChangeKind::Restore => {
             let restored = undo(request, &name, None).await?;
             ChangePage::restored(frame, &name, &restored)

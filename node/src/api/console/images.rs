@@ -11,7 +11,7 @@ use ::console::render;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use control::scans::{self, sbom};
-use control::{Error, Result, gates, images};
+use control::{Error, Result, gates, images, teams};
 use proto::admin::images::{ImageDetails, ImageQuery, PlatformImage};
 use proto::admin::scan::{SbomFormat, SbomRequest, ScanRequest, ScanResult};
 use proto::ecr::OperationName as Ecr;
@@ -22,15 +22,14 @@ use super::reply;
 use super::request::PageRequest;
 
 pub(super) async fn show(request: &PageRequest, image: &ImageName) -> Result<Response> {
-    let details = details(request, &image.to_string()).await?;
-    let platform = match chosen_platform(&details, request.query.get("platform")) {
-        Some(platform) => {
-            Some(self::details(request, &format!("{}@{}", image.repository, platform.digest)).await?)
-        }
-        None => None,
-    };
+    let (details, platform) = with_platform(request, image, request.query.get("platform")).await?;
     let (mut gate, mut scan) = (None, None);
-    let rights = rights(request, image)?;
+    let mut rights = rights(request, image)?;
+    let may_copy = rights.may_read_layers && !request.control().is_edge();
+    rights.may_tag = may_copy && request.if_pushable(&image.repository)?.is_some();
+    rights.may_promote = rights.may_tag
+        || may_copy
+            && teams::example_repository(request.control(), &request.actor, &request.registry)?.is_some();
     if rights.may_read_findings {
         // The page is useful without the gate's decision and the findings, for example while the image was never
         // scanned.
@@ -107,13 +106,35 @@ async fn export(
 
 pub(super) async fn packages(request: &PageRequest, image: &ImageName) -> Result<Response> {
     let name = image.to_string();
-    let query =
-        SbomRequest { registry: request.registry_name(), image: name.clone(), format: SbomFormat::CycloneDx };
-    let document = sbom::show(request.control(), &request.actor, query).await?;
-    let packages = document["components"].as_array().into_iter().flatten().map(listed_package).collect();
-    let start = request.query.get("after").parse().unwrap_or_default();
-    let page = PackagesPage::new(request.frame(Section::Repositories), &name, packages, start);
+    let details = details(request, &name).await?;
+    let platform = chosen_platform(&details, request.query.get("platform"));
+    let digest = platform.map_or(&details.image.digest, |platform| &platform.digest);
+    let packages = match packages_of(request, &format!("{}@{digest}", image.repository)).await {
+        Ok(packages) => Ok(packages),
+        // The image was not scanned, or cannot be.
+        Err(error @ (Error::NotFound(_) | Error::Conflict(_))) => Err(error.to_string()),
+        Err(error) => return Err(error),
+    };
+    let (frame, start) =
+        (request.frame(Section::Repositories), request.query.get("after").parse().unwrap_or_default());
+    let page = PackagesPage::new(
+        frame,
+        (&name, rights(request, image)?),
+        (&details.images, platform),
+        packages,
+        start,
+    );
     Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+pub(super) async fn packages_of(request: &PageRequest, image: &str) -> Result<Vec<ListedPackage>> {
+    let query = SbomRequest {
+        registry: request.registry_name(),
+        image: image.to_owned(),
+        format: SbomFormat::CycloneDx,
+    };
+    let document = sbom::show(request.control(), &request.actor, query).await?;
+    Ok(document["components"].as_array().into_iter().flatten().map(listed_package).collect())
 }
 
 /// Reads a component of a CycloneDX document.
@@ -128,16 +149,32 @@ fn listed_package(component: &Value) -> ListedPackage {
     }
 }
 
-fn rights(request: &PageRequest, image: &ImageName) -> Result<ImageRights> {
+pub(super) fn rights(request: &PageRequest, image: &ImageName) -> Result<ImageRights> {
     let repository = &request.repository(&image.repository);
     Ok(ImageRights {
         may_scan: request.may_change(Ecr::StartImageScan, repository)?,
         may_delete: request.may_change(Ecr::BatchDeleteImage, repository)?,
         may_recall: !request.control().is_edge() && request.may_open(Topic::Recalls)?,
+        may_read: request.actor.may(Ecr::BatchGetImage, repository)?,
         may_read_findings: request.actor.may(Ecr::DescribeImageScanFindings, repository)?,
         may_read_layers: request.actor.may(Ecr::BatchGetImage, repository)?
             && request.actor.may(Ecr::GetDownloadUrlForLayer, repository)?,
+        ..ImageRights::default()
     })
+}
+
+/// Reads an image, and if it is an index also its image for the `wanted` platform.
+pub(super) async fn with_platform(
+    request: &PageRequest,
+    image: &ImageName,
+    wanted: &str,
+) -> Result<(ImageDetails, Option<ImageDetails>)> {
+    let whole = details(request, &image.to_string()).await?;
+    let platform = match chosen_platform(&whole, wanted) {
+        Some(platform) => Some(details(request, &format!("{}@{}", image.repository, platform.digest)).await?),
+        None => None,
+    };
+    Ok((whole, platform))
 }
 
 /// Reads an image, such as `team/app:v1`.

@@ -13,6 +13,8 @@ mod events;
 mod form;
 mod history;
 mod image_changes;
+mod image_comparison;
+mod image_copy;
 mod image_deletions;
 mod image_name;
 mod image_search;
@@ -151,6 +153,8 @@ async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
         Route::Image(image) => images::show(request, image).await,
         Route::Findings(image) => images::findings(request, image).await,
         Route::Packages(image) => images::packages(request, image).await,
+        Route::Comparison(image) => image_comparison::show(request, image).await,
+        Route::CompareImages(name) => image_comparison::of_selection(request, name),
         Route::ImageChange(image, kind) => image_changes::confirm(request, image, *kind).await,
         Route::SignOut => Ok(reply::redirect("/")),
         Route::Search => {

@@ -1,4 +1,4 @@
-//! `/`: the state of the cluster, problems with their remedies, totals, how to push, and the last changes.
+//! `/`: the state of the cluster, problems with their remedies, the user's pushes, totals, how to push, and the last changes.
 
 use ::console::frame::Section;
 use ::console::pages::{OverviewFacts, OverviewPage};
@@ -6,6 +6,7 @@ use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
+use control::images::recent_pushes::{self, Limits};
 use control::nodes::status::obstacles;
 use control::{Result, events, repositories, scans};
 use proto::admin::finding_totals::FindingTotals;
@@ -16,6 +17,8 @@ use super::request::PageRequest;
 
 /// Number of changes on the page.
 const CHANGES: usize = 8;
+/// Number of pushes in each list.
+const PUSHES: usize = 5;
 /// Maximum number of repositories whose sizes are added up for a user who may not see the usage.
 const MAX_REPOSITORIES: usize = 200;
 /// Maximum number of pages of 500 scans that are counted.
@@ -42,7 +45,12 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     } else {
         None
     };
+    // The last changes have the pushes of others.
+    let limits = Limits { own: PUSHES, of_others: if events.is_some() { 0 } else { PUSHES } };
+    let pushes = recent_pushes::list(request.control(), &request.actor, &request.registry, limits).await?;
     let facts = OverviewFacts {
+        pushes: &pushes,
+        tokens: &[],
         usage: usage.as_deref(),
         repositories: repositories.as_ref(),
         findings: findings.as_deref(),

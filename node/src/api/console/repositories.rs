@@ -11,11 +11,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
 use control::{Error, Result, images, repositories};
-use proto::admin::images::{ImageListQuery, ImageOrder};
+use proto::admin::images::{AboutImage, ImageListQuery, ImageOrder};
 use proto::admin::repositories::RepositoryListQuery;
 use proto::ecr::OperationName as Ecr;
 use proto::name::RepositoryName;
 
+use super::images::details;
 use super::request::PageRequest;
 use super::{reply, teams};
 
@@ -78,11 +79,8 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
     let repository = repositories::describe(request.control(), &request.actor, &request.repository(name))?;
     let frame =
         Frame { example_repository: request.if_pushable(name)?, ..request.frame(Section::Repositories) };
-    let permissions = RepositoryPermissions {
-        may_delete: request.may_change(Ecr::BatchDeleteImage, &request.repository(name))?,
-        may_configure: request.may_change(Ecr::PutLifecyclePolicy, &request.repository(name))?
-            && request.may_open(Topic::Retention)?,
-    };
+    let permissions = permissions(request, name)?;
+    let about = about(request, name).await;
     let page = RepositoryPage::new(
         frame,
         &repository,
@@ -92,5 +90,30 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
         &request.address,
         request.now_ms(),
     );
-    Ok(reply::html(StatusCode::OK, render(&page)))
+    Ok(reply::html(StatusCode::OK, render(&page.described_by(&about.unwrap_or_default()))))
+}
+
+pub(super) fn permissions(request: &PageRequest, name: &RepositoryName) -> Result<RepositoryPermissions> {
+    let repository = &request.repository(name);
+    Ok(RepositoryPermissions {
+        may_delete: request.may_change(Ecr::BatchDeleteImage, repository)?,
+        may_configure: request.may_change(Ecr::PutLifecyclePolicy, repository)?
+            && request.may_open(Topic::Retention)?,
+        may_pull: request.actor.may(Ecr::BatchGetImage, repository)?,
+        may_push: request.may_change(Ecr::PutImage, repository)?,
+    })
+}
+
+/// A repository has the description of its newest image with a tag.
+pub(super) async fn about(request: &PageRequest, name: &RepositoryName) -> Option<AboutImage> {
+    request.actor.may(Ecr::BatchGetImage, &request.repository(name)).ok()?.then_some(())?;
+    let query = ImageListQuery {
+        registry: request.registry_name(),
+        repository: name.to_string(),
+        tagged: Some(true),
+        limit: Some(1),
+        ..ImageListQuery::default()
+    };
+    let newest = images::list::list(request.control(), &request.actor, query).await.ok()?.images.pop()?;
+    Some(details(request, &format!("{name}:{}", newest.tags.first()?)).await.ok()?.about)
 }

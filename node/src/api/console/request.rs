@@ -196,12 +196,16 @@ impl PageRequest {
 
     pub(super) fn open_topics(&self) -> impl Iterator<Item = Topic> {
         // If the permissions cannot be read, the page behind the link says why.
-        Topic::ALL.into_iter().filter(|topic| !matches!(self.may_open(*topic), Ok(false)))
+        Topic::all().filter(|topic| !matches!(self.may_open(*topic), Ok(false)))
     }
 
     /// Returns the sections that the user may not open.
     fn closed_sections(&self) -> Vec<Section> {
-        let sections = [(Section::Events, Action::ReadAudit), (Section::Cluster, Action::ReadMetrics)];
+        let sections = [
+            (Section::Events, Action::ReadAudit),
+            (Section::Cluster, Action::ReadMetrics),
+            (Section::Jobs, Action::ManageCluster),
+        ];
         // If the rights cannot be read, the page behind the link says why.
         let is_closed = |action| matches!(self.actor.may_on_cluster(action), Ok(false));
         let closed =

@@ -3,7 +3,7 @@
 
 use ::console::frame::Frame;
 use ::console::pages::settings::{Form, Topic};
-use ::console::pages::{ChangeKind, DELETE_IMAGES, Operation};
+use ::console::pages::{COMPARE_IMAGES, ChangeKind, DELETE_IMAGES, Operation};
 use cluster_core::record::Job;
 use percent_encoding::percent_decode_str;
 use proto::grant::GrantPattern;
@@ -24,9 +24,11 @@ pub(super) enum Route {
     Repository(RepositoryName),
     History(RepositoryName),
     DeleteImages(RepositoryName),
+    CompareImages(RepositoryName),
     Image(ImageName),
     Findings(ImageName),
     Packages(ImageName),
+    Comparison(ImageName),
     ImageChange(ImageName, ChangeKind),
     Teams,
     Team(GrantPattern),
@@ -100,6 +102,8 @@ impl Route {
         let selected = match &self {
             Self::Repository(name) if view == "history" => Some(Self::History(name.clone())),
             Self::Repository(name) if change == DELETE_IMAGES => Some(Self::DeleteImages(name.clone())),
+            Self::Repository(name) if change == COMPARE_IMAGES => Some(Self::CompareImages(name.clone())),
+            Self::Image(image) if view == "compare" => Some(Self::Comparison(image.clone())),
             Self::Image(image) if view == "findings" => Some(Self::Findings(image.clone())),
             Self::Image(image) if view == "packages" => Some(Self::Packages(image.clone())),
             Self::Image(image) => {

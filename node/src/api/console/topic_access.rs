@@ -36,7 +36,13 @@ pub(super) fn may_list(
         Topic::Gates => actor.may(Ecr::GetRegistryScanningConfiguration, registry)?,
         Topic::Caches => actor.may(Ecr::DescribePullThroughCacheRules, registry)?,
         Topic::Webhooks => actor.may(Ecr::PutReplicationConfiguration, registry)? || is_lead()?,
-        Topic::Quotas | Topic::Recalls => actor.may_on_cluster(Action::ManageCluster)?,
+        Topic::Exports => actor.may(Ecr::PutReplicationConfiguration, registry)?,
+        Topic::Imports => {
+            !control.is_edge()
+                && actor.may(Ecr::PutReplicationConfiguration, registry)?
+                && actor.may(Ecr::CreatePullThroughCacheRule, registry)?
+        }
+        Topic::Quotas | Topic::Recalls | Topic::Backups => actor.may_on_cluster(Action::ManageCluster)?,
         Topic::Audit => actor.may_on_cluster(Action::ReadAudit)?,
     })
 }

@@ -14,6 +14,6 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     let (query, registry) = (&request.query, request.registry.to_string());
     let usage = request.usage(query.text("from"), query.text("to")).await?;
     let is_by_traffic = query.get("order") == "sent";
-    let page = UsagePage::new(request.frame(Section::Overview), &usage, &registry, is_by_traffic);
+    let page = UsagePage::new(request.frame(Section::Cluster), &usage, &registry, is_by_traffic);
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

@@ -17,7 +17,7 @@ function pages(facts, isEdge) {
   const details = {
     "How do I pull my image?": `docker pull ${new URL(facts.url).host}/${image.search}`,
     "What is in it?": /^\d+ layers?, /,
-    "Who pushed it?": /^Pushed .* by root/,
+    "Who pushed it?": / by root/,
   };
   const cluster = { "Which node is full?": /^\d+ % of /, "What do the nodes fetch?": /^Sent today/ };
   return [

@@ -20,6 +20,7 @@ module.exports = async (page, facts) => {
   const image = `/repositories/${facts.repository}:described`;
   await checkPage(page, facts, "image", image);
   await checkPage(page, facts, "findings", `${image}?view=findings`);
+  await checkPage(page, facts, "promote", `${image}?do=copy`);
   await checkPage(page, facts, "delete", `${image}?do=delete`);
   await checkPage(page, facts, "history", `/repositories/${facts.repository}?view=history`);
   await checkPage(page, facts, "no-history", `/repositories/${facts.repository}?view=history&tag=none`);

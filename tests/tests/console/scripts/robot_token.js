@@ -20,7 +20,7 @@ module.exports = async (page, facts) => {
   const [password, login] = await page.locator(".command code").allTextContents();
   assert(password.length > 30, "the password has 32 random bytes");
   assert(login.startsWith("docker login ") && login.includes("'robot$"), login);
-  await page.getByRole("main").getByRole("link", { name: "Back" }).click();
+  await page.getByRole("main").getByRole("link", { name: "Back", exact: true }).click();
   assert(!(await page.content()).includes(password), "the password is shown once");
   const row = page.getByRole("row").filter({ hasText: "ci <b>" });
   assert((await row.textContent()).includes("pull team/*"));

@@ -7,7 +7,7 @@ const signIn = require("../sign_in.js");
 module.exports = async (page, facts) => {
   await page.goto("/");
   await signIn(page, facts);
-  for (const topic of ["members", "retention", "users", "groups", "gates", "recalls", "caches", "webhooks", "quotas", "audit"]) {
+  for (const topic of ["members", "retention", "users", "groups", "gates", "recalls", "caches", "webhooks", "quotas", "backups", "audit"]) {
     await checkPage(page, facts, `settings-${topic}`, `/settings/${topic}`);
     if (!["gates", "webhooks"].includes(topic)) continue;
     await page.locator(".heading .button").click();

@@ -4,10 +4,11 @@ use tests::console::{form_token_at, submit};
 use tests::http::Client;
 use tests::issuer::last_cookie;
 
+use super::transfer::identify;
 use super::{Session, accepted};
 use crate::model::content::Content;
 use crate::model::model::{Answer, Outcome, Refusal};
-use crate::model::step::{Operation, Reference};
+use crate::model::step::{Operation, Reference, Repo};
 
 /// Returns the cookie of a new session.
 pub(super) fn sign_in(session: &Session) -> Result<String, Refusal> {
@@ -18,6 +19,9 @@ pub(super) fn sign_in(session: &Session) -> Result<String, Refusal> {
 }
 
 pub(super) fn call(session: &Session, content: &Content, operation: Operation) -> Outcome {
+    if let Operation::Copy(repo, tag) = operation {
+        return promote(session, content, &content.image_name(repo, Reference::Tag(tag)));
+    }
     let (change, repo, reference) = match operation {
         Operation::Delete(repo, reference) => ("delete", repo, reference),
         Operation::Restore(repo, image) => ("restore", repo, Reference::Digest(image)),
@@ -29,4 +33,23 @@ pub(super) fn call(session: &Session, content: &Content, operation: Operation) -
     let form = [("do", change), ("token", &form_token_at(&browser, cookie))];
     let path = format!("/repositories/{}", content.image_name(repo, reference));
     accepted(session.send(|| submit(&browser, &path, cookie, &form))).map(|_| Answer::Done)
+}
+
+/// Sends the form, and confirms it if the page warns that the tag names another image.
+fn promote(session: &Session, content: &Content, image: &str) -> Outcome {
+    let (browser, cookie) = (Client::anonymous(&session.host), &sign_in(session)?);
+    let (token, prod) = (form_token_at(&browser, cookie), content.repository(Repo::Prod));
+    let (path, tag) = (format!("/repositories/{image}"), image.rsplit(':').next().unwrap_or_default());
+    let send = |replaced: &str| {
+        let form =
+            [("do", "copy"), ("token", &token), ("repository", &prod), ("tag", tag), ("replaced", replaced)];
+        accepted(session.send(|| submit(&browser, &path, cookie, &form))).map(|page| page.text())
+    };
+    let text_after =
+        |page: &str, start: &str, end: char| Some(page.split_once(start)?.1.split(end).next()?.to_owned());
+    let mut page = send("")?;
+    if let Some(replaced) = text_after(&page, r#""replaced" value=""#, '"') {
+        page = send(&replaced)?;
+    }
+    identify(content, &text_after(&page, "Its digest is ", '.').expect("a digest")).map(Answer::Image)
 }

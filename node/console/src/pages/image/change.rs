@@ -19,11 +19,13 @@ pub enum ChangeKind {
     PutBack,
     /// Restores a deleted image.
     Restore,
+    /// Gives the image another tag, or promotes it to another repository.
+    Copy,
 }
 
 impl ChangeKind {
-    const ALL: [Self; 6] =
-        [Self::Scan, Self::Protect, Self::Unprotect, Self::Delete, Self::PutBack, Self::Restore];
+    const ALL: [Self; 7] =
+        [Self::Scan, Self::Protect, Self::Unprotect, Self::Delete, Self::PutBack, Self::Restore, Self::Copy];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -33,6 +35,7 @@ impl ChangeKind {
             Self::Delete => "delete",
             Self::PutBack => "put-back",
             Self::Restore => "restore",
+            Self::Copy => "copy",
         }
     }
 
@@ -44,6 +47,7 @@ impl ChangeKind {
             Self::Delete => "Delete",
             Self::PutBack => "Put back",
             Self::Restore => "Restore",
+            Self::Copy => "Copy",
         }
     }
 
@@ -59,6 +63,7 @@ impl ChangeKind {
             Self::Unprotect => "image unprotect",
             Self::Delete => "image delete",
             Self::PutBack | Self::Restore => "image undo",
+            Self::Copy => "image copy",
         }
     }
 

@@ -36,8 +36,6 @@ pub struct FindingsPage {
     rows: Vec<FindingRow>,
     /// Parts of the image that were not compared with advisories.
     gaps: Vec<String>,
-    /// Whether the page links to the list of packages.
-    has_packages: bool,
     paging: Paging,
     filter: FindingFilter,
     /// Says how many findings match. `None`: the page has none to filter.
@@ -116,7 +114,7 @@ impl FindingsPage {
         rights: ImageRights,
         now_ms: u64,
     ) -> Self {
-        let place = ImagePlace::new(&frame, name);
+        let place = ImagePlace::new(&frame, name, rights, "Findings");
         let scan = result.map(|result| &result.scan);
         let report = result.and_then(|result| result.report.as_ref());
         let all = report.map(|report| report.findings.as_slice()).unwrap_or_default();
@@ -150,7 +148,6 @@ impl FindingsPage {
                 .collect(),
             rows: findings.into_iter().skip(start).take(PAGE_SIZE).map(finding_row).collect(),
             gaps: report.map(|report| gaps(&report.coverage)).unwrap_or_default(),
-            has_packages: rights.may_read_layers && report.is_some(),
             paging: Paging {
                 first: filter.link(&frame, &place.path, ("after", "")),
                 next,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::admin::images::{AttachedArtifact, ImageConfiguration, ImageDeletion, LayerInfo};
+use proto::admin::images::{AttachedArtifact, ImageConfiguration, ImageDeletion, LayerInfo, PlatformImage};
 use proto::admin::lifecycle::Restored;
 use proto::admin::repositories::FreedSpace;
 use proto::admin::scan::ScanInfo;
@@ -49,6 +49,12 @@ fn details(text: &str) -> ImageDetails {
             first_pushed_ms: None,
         },
         images: Vec::new(),
+        about: proto::admin::images::AboutImage {
+            description: Some(text.to_owned()),
+            source: Some(format!("https://git.example/{text}")),
+            license: Some(text.to_owned()),
+            revision: Some(text.to_owned()),
+        },
         chart: Some(HelmChart {
             name: text.to_owned(),
             version: text.to_owned(),
@@ -144,11 +150,8 @@ fn assert_plain(html: &str) {
 fn a_clean_platform_does_not_hide_the_findings_of_another() {
     let index = details("RUN make").image;
     let clean = ImageInfo { findings: Some([].into()), ..index.clone() };
-    assert_eq!(
-        findings_of_platform(&index, &clean, None),
-        "All platforms: 1 high. This platform: none known"
-    );
-    assert_eq!(findings_of_platform(&index, &index, None), "1 high");
+    assert_eq!(findings_of_platform(&index, &clean, None), ["none known", "All platforms: 1 high"]);
+    assert!(findings_of_platform(&index, &index, None).is_empty(), "the badges say all");
 }
 
 #[test]
@@ -160,7 +163,8 @@ fn an_image_says_how_to_pull_it_what_it_runs_and_what_to_fix() {
         "3 min ago",
         "/app/server",
         "1 layer, 1.0 MiB",
-        "1 high: openssl 3.0.11, fixed in 3.0.15",
+        ">1 high<",
+        "The worst is in openssl 3.0.11, fixed in 3.0.15",
         "compared with advisories of 2026-12-29",
         ">latest</a>",
     ] {
@@ -174,6 +178,9 @@ fn an_image_says_how_to_pull_it_what_it_runs_and_what_to_fix() {
             may_scan: true,
             may_delete: true,
             may_recall: true,
+            may_tag: true,
+            may_promote: true,
+            may_read: true,
             may_read_findings: true,
             may_read_layers: true,
         },
@@ -284,4 +291,33 @@ fn each_change_has_its_own_name() {
         assert_eq!(ChangeKind::parse(name).map(ChangeKind::name), Some(name));
     }
     assert_eq!(ChangeKind::parse(""), None);
+}
+
+#[test]
+fn a_refusal_names_its_gate_and_has_every_reason_whole() {
+    let reasons: Vec<String> =
+        (0..20).map(|number| format!("{} ends {number}", "word ".repeat(60))).collect();
+    let (details, address) = (details(""), RegistryAddress::new("https://registry.example"));
+    let gate = GateCheck {
+        digest: digest("a"),
+        gate: Some("team/*".to_owned()),
+        mode: None,
+        is_allowed: false,
+        reasons: reasons.clone(),
+        signers: Vec::new(),
+    };
+    let facts = ImageFacts {
+        name: "team/app:v7",
+        details: &details,
+        platform: None,
+        gate: Some(&gate),
+        scan: None,
+        rights: ImageRights::default(),
+        address: &address,
+        now_ms: NOW_MS,
+    };
+    let html = ImagePage::new(frame(), &facts).render().expect("a page");
+    assert!(
+        html.contains("the gate team/* refuses it") && reasons.iter().all(|reason| html.contains(reason))
+    );
 }

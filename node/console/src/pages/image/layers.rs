@@ -53,7 +53,7 @@ impl Layers {
 }
 
 /// Returns a build step as it is written in a Dockerfile, without the additions of Docker and BuildKit.
-fn build_step(recorded: &str) -> String {
+pub(super) fn build_step(recorded: &str) -> String {
     let step = recorded.trim();
     let step = step.strip_suffix("# buildkit").unwrap_or(step);
     let step = match step.strip_prefix("/bin/sh -c #(nop)") {

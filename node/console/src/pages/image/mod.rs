@@ -1,8 +1,11 @@
 //! One image: how to pull it, what it runs, its layers, its signatures, and whether it is vulnerable.
 
 mod change;
+mod comparison;
 mod configuration;
+mod copy;
 mod deletions;
+mod difference;
 mod export;
 mod findings;
 mod layers;
@@ -12,22 +15,27 @@ mod rights;
 
 use askama::Template;
 use proto::admin::gate::GateCheck;
-use proto::admin::images::{ArtifactKind, HelmChart, ImageDetails, ImageInfo, PlatformImage};
+use proto::admin::images::{ArtifactKind, HelmChart, ImageDetails, ImageInfo};
 use proto::admin::scan::ScanResult;
 
-use super::repository::finding_counts;
+use super::about::About;
+use super::gate::GateVerdict;
+use super::image_row::{finding_counts, scan_state};
+use super::severity::{SeverityBadge, badges};
 use crate::commands::RegistryAddress;
 use crate::frame::Frame;
 use crate::text::{DisplayTime, author, short_digest, shorten, size, visible};
 pub use change::ChangeKind;
+pub use comparison::{ComparedImage, ComparisonPage};
 use configuration::Configuration;
+pub use copy::{CopyForm, CopyPage};
 pub use deletions::DELETE_IMAGES;
 pub use export::findings_csv;
 pub use findings::{FindingFilter, FindingsPage};
 use layers::Layers;
 pub use packages::{ListedPackage, PackagesPage};
-use place::ImagePlace;
 pub(super) use place::TextLink;
+use place::{ImagePlace, PlatformLink};
 pub use rights::ImageRights;
 
 /// Maximum number of other tags on the page.
@@ -44,7 +52,12 @@ pub struct ImagePage {
     author: String,
     last_pull: Option<DisplayTime>,
     other_tags: Vec<TextLink>,
+    about: About,
+    gate: Option<GateVerdict>,
     notes: Vec<String>,
+    /// Addresses of the form that copies the image: within its repository, and to another one.
+    tagging: Option<String>,
+    promotion: Option<String>,
     buttons: Vec<ChangeButton>,
     /// Address of the page on which the user confirms the deletion of the image.
     deletion: Option<String>,
@@ -61,10 +74,9 @@ pub struct ImagePage {
     chart: Option<HelmChart>,
     configuration: Option<Configuration>,
     layers: Option<Layers>,
-    findings: String,
+    findings: Vec<String>,
+    severities: Vec<SeverityBadge>,
     may_read_findings: bool,
-    /// Address of the list of packages. `None`: the image has no scan report, or the user may not read its layers.
-    packages: Option<String>,
     /// Date of the advisories with which the image was compared.
     compared: String,
 }
@@ -85,11 +97,6 @@ pub struct ImageFacts<'a> {
     pub now_ms: u64,
 }
 
-struct PlatformLink {
-    link: TextLink,
-    is_current: bool,
-}
-
 /// Button for a change that is made at once, without a page that asks for confirmation.
 struct ChangeButton {
     text: &'static str,
@@ -100,7 +107,8 @@ impl ImagePage {
     pub fn new(frame: Frame, facts: &ImageFacts<'_>) -> Self {
         let ImageFacts { name, details, platform, gate, scan, rights, address, now_ms } = *facts;
         let (image, repository) = (&details.image, details.repository.as_str());
-        let place = ImagePlace::new(&frame, name);
+        let place = ImagePlace::new(&frame, name, rights, "Details");
+        let copy = |to: &str| frame.link(&place.path, &[("do", ChangeKind::Copy.name()), ("repository", to)]);
         let link = |text: String, reference: &str| TextLink {
             text,
             address: frame.link(&format!("/repositories/{repository}{reference}"), &[]),
@@ -123,7 +131,11 @@ impl ImagePage {
             author: image.pushed_by.as_deref().map(author).unwrap_or_default(),
             last_pull: image.last_pulled_ms.map(|pulled_ms| DisplayTime::new(pulled_ms, now_ms)),
             other_tags: other_tags.map(|tag| link(shorten(tag), &format!(":{tag}"))).collect(),
-            notes: notes(image, gate, now_ms),
+            about: About::new(&details.about),
+            gate: gate.and_then(GateVerdict::new),
+            notes: notes(image, now_ms),
+            tagging: rights.may_tag.then(|| copy(repository)),
+            promotion: rights.may_promote.then(|| copy("")),
             buttons: buttons(image, rights, now_ms),
             deletion: rights.may_delete.then(|| {
                 let parameters = [("do", ChangeKind::Delete.name()), ("current", image.digest.as_str())];
@@ -133,7 +145,7 @@ impl ImagePage {
             recalled: image.recalled.as_ref().map(|recalled| visible(&recalled.reason)),
             pulls: [pull(name), pull(&format!("{repository}@{}", image.digest))],
             docker_setting: address.docker_setting(),
-            platforms: platform_links(&frame, &place.path, details, shown),
+            platforms: place.platforms(&frame, &[], &details.images, &shown.image.digest),
             signers: gate.map(|gate| shorten(&gate.signers.join(", "))).unwrap_or_default(),
             attached: attached.collect(),
             indexes: details.indexes.iter().map(|digest| by_digest(short_digest(digest), digest)).collect(),
@@ -141,13 +153,8 @@ impl ImagePage {
             configuration: shown.configuration.as_ref().map(Configuration::new),
             layers: (!shown.layers.is_empty()).then(|| Layers::new(&shown.layers)),
             findings: findings_of_platform(image, &shown.image, scan),
+            severities: shown.image.findings.as_ref().map(badges).unwrap_or_default(),
             may_read_findings: rights.may_read_findings,
-            packages: (rights.may_read_layers && compared.is_some()).then(|| {
-                frame.link(
-                    &format!("/repositories/{repository}@{}", shown.image.digest),
-                    &[("view", "packages")],
-                )
-            }),
             compared: compared.map(visible).unwrap_or_default(),
             place,
             frame,
@@ -171,7 +178,7 @@ fn visible_chart(chart: &HelmChart) -> HelmChart {
         name: shorten(&chart.name),
         version: shorten(&chart.version),
         app_version: chart.app_version.as_deref().map(shorten),
-        description: chart.description.as_deref().map(shorten),
+        description: None,
         values: chart.values.as_ref().map(|values| values.lines().map(|line| visible(line) + "\n").collect()),
     }
 }
@@ -180,11 +187,8 @@ fn is_protected(image: &ImageInfo, now_ms: u64) -> bool {
     image.protected_until_ms.is_some_and(|until_ms| until_ms > now_ms)
 }
 
-fn notes(image: &ImageInfo, gate: Option<&GateCheck>, now_ms: u64) -> Vec<String> {
+fn notes(image: &ImageInfo, now_ms: u64) -> Vec<String> {
     let mut notes = Vec::new();
-    if let Some(gate) = gate.filter(|gate| !gate.is_allowed && image.recalled.is_none()) {
-        notes.push(format!("This image cannot be pulled: {}.", shorten(&gate.reasons.join("; "))));
-    }
     if image.archived {
         notes.push("This image is archived. It cannot be pulled until it is restored.".to_owned());
     }
@@ -207,26 +211,6 @@ fn buttons(image: &ImageInfo, rights: ImageRights, now_ms: u64) -> Vec<ChangeBut
     scan.into_iter().chain(rights.may_delete.then_some(protection)).collect()
 }
 
-/// Returns links to the images of an index. `shown` is the image that the page shows.
-fn platform_links(
-    frame: &Frame,
-    path: &str,
-    index: &ImageDetails,
-    shown: &ImageDetails,
-) -> Vec<PlatformLink> {
-    let images = index.images.iter().filter(|image| image.size_bytes.is_some());
-    let link = |image: &PlatformImage| {
-        let (text, value) = if image.platform.is_empty() {
-            (short_digest(&image.digest), &image.digest)
-        } else {
-            (shorten(&image.platform), &image.platform)
-        };
-        let address = frame.link(path, &[("platform", value)]);
-        PlatformLink { link: TextLink { text, address }, is_current: image.digest == shown.image.digest }
-    };
-    images.map(link).collect()
-}
-
 /// Says what an attached artifact is.
 fn artifact_name(kind: &str) -> String {
     match ArtifactKind::of(kind) {
@@ -236,27 +220,23 @@ fn artifact_name(kind: &str) -> String {
     }
 }
 
-/// Describes the findings of the image that the page shows, and those of its whole index if they differ.
-fn findings_of_platform(index: &ImageInfo, shown: &ImageInfo, scan: Option<&ScanResult>) -> String {
-    let (summary, of_all) = (findings_summary(shown, scan), finding_counts(index));
-    if of_all == finding_counts(shown) {
-        return summary;
-    }
-    format!("All platforms: {of_all}. This platform: {summary}")
-}
-
-/// Describes the findings in one line, with the most severe one.
-fn findings_summary(image: &ImageInfo, scan: Option<&ScanResult>) -> String {
-    let counts = finding_counts(image);
+/// Describes the findings of the image that the page shows, besides their counts, and those of its whole index if they
+/// differ.
+fn findings_of_platform(index: &ImageInfo, shown: &ImageInfo, scan: Option<&ScanResult>) -> Vec<String> {
+    let is_running = scan.is_some_and(|scan| scan.scan.status == findings::IN_PROGRESS);
+    let state = if is_running { "A scan is running." } else { scan_state(shown) };
     let report = scan.and_then(|scan| scan.report.as_ref());
-    match (scan, report.and_then(|report| report.findings.iter().find(|finding| finding.is_counted()))) {
-        (Some(scan), _) if scan.scan.status == findings::IN_PROGRESS => "A scan is running.".to_owned(),
-        (_, Some(worst)) => {
-            let package = shorten(&format!("{} {}", worst.package, worst.version));
-            format!("{counts}: {package}, {}", findings::fix(worst))
-        }
-        _ => counts,
-    }
+    let worst =
+        report.and_then(|report| report.findings.iter().find(|finding| finding.is_counted())).map(|worst| {
+            format!(
+                "The worst is in {}, {}",
+                shorten(&format!("{} {}", worst.package, worst.version)),
+                findings::fix(worst)
+            )
+        });
+    let of_all = Some(finding_counts(index)).filter(|of_all| *of_all != finding_counts(shown));
+    let of_all = of_all.map(|of_all| format!("All platforms: {of_all}"));
+    [state.to_owned()].into_iter().filter(|state| !state.is_empty()).chain(worst).chain(of_all).collect()
 }
 
 #[cfg(test)]

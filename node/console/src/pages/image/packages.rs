@@ -1,8 +1,10 @@
 //! Packages that a scan has found in an image.
 
 use askama::Template;
+use proto::admin::images::PlatformImage;
 
-use super::place::ImagePlace;
+use super::place::{ImagePlace, PlatformLink};
+use super::rights::ImageRights;
 use crate::commands::quote;
 use crate::frame::Frame;
 use crate::pages::paging::{PAGE_SIZE, Paging};
@@ -14,6 +16,9 @@ pub struct PackagesPage {
     frame: Frame,
     place: ImagePlace,
     summary: String,
+    platforms: Vec<PlatformLink>,
+    /// Why there are no rows.
+    missing: Option<String>,
     rows: Vec<ListedPackage>,
     /// Command that prints the whole list.
     command: String,
@@ -30,27 +35,47 @@ pub struct ListedPackage {
 }
 
 impl PackagesPage {
-    /// Shows one page of the packages, sorted by name. `start` is the number of packages to skip.
-    pub fn new(frame: Frame, name: &str, mut packages: Vec<ListedPackage>, start: usize) -> Self {
-        let place = ImagePlace::new(&frame, name);
+    /// Shows one page of the packages, sorted by name, or why they are unknown. `start` is the number of packages to skip.
+    /// `shown` is the one of `platforms` that has them.
+    pub fn new(
+        frame: Frame,
+        (name, rights): (&str, ImageRights),
+        (platforms, shown): (&[PlatformImage], Option<&PlatformImage>),
+        packages: Result<Vec<ListedPackage>, String>,
+        start: usize,
+    ) -> Self {
+        let place = ImagePlace::new(&frame, name, rights, "Packages");
+        let summary = packages.as_ref().map(|all| count(all.len() as u64, "package")).unwrap_or_default();
+        let missing = match &packages {
+            Ok(all) => all.is_empty().then(|| "The scan found no package.".to_owned()),
+            Err(reason) => Some(shorten(reason)),
+        };
+        let mut packages = packages.unwrap_or_default();
         packages.sort();
+        let digest = shown.map_or("", |shown| shown.digest.as_str());
+        let link = |after: &str| {
+            frame.link(&place.path, &[("view", "packages"), ("platform", digest), ("after", after)])
+        };
         let end = start.saturating_add(PAGE_SIZE);
-        let next = (end < packages.len())
-            .then(|| frame.link(&place.path, &[("view", "packages"), ("after", &end.to_string())]));
+        let next = (end < packages.len()).then(|| link(&end.to_string()));
         let row = |ListedPackage { name, version, path }: &ListedPackage| ListedPackage {
             name: shorten(name),
             version: shorten(version),
             path: shorten(path),
         };
-        let mut command = format!("shoal image sbom {}", quote(name));
+        let repository = name.split(['@', ':']).next().unwrap_or_default();
+        let image = if shown.is_some() { format!("{repository}@{digest}") } else { name.to_owned() };
+        let mut command = format!("shoal image sbom {}", quote(&image));
         if !frame.registry.is_empty() {
             command += &format!(" --registry {}", quote(&frame.registry));
         }
         Self {
-            summary: count(packages.len() as u64, "package"),
+            summary,
+            missing,
+            platforms: place.platforms(&frame, &[("view", "packages")], platforms, digest),
             rows: packages.iter().skip(start).take(PAGE_SIZE).map(row).collect(),
             command,
-            paging: Paging { first: place.packages.clone(), next, is_later: start > 0 },
+            paging: Paging { first: link(""), next, is_later: start > 0 },
             place,
             frame,
         }
@@ -70,7 +95,15 @@ mod tests {
         };
         let page = |start| {
             let packages = (0..120).rev().map(package).collect();
-            PackagesPage::new(Frame::default(), "team/app:v1", packages, start).render().expect("a page")
+            PackagesPage::new(
+                Frame::default(),
+                ("team/app:v1", ImageRights::default()),
+                (&[], None),
+                Ok(packages),
+                start,
+            )
+            .render()
+            .expect("a page")
         };
         let first = page(0);
         for text in

@@ -3,11 +3,21 @@
 use proto::admin::caches::{CacheInfo, DeletedTag, ShownCache, WaitingTag};
 use proto::cool_down::{NewImages, WhenDeleted};
 
-use super::form::{DELETION, Form, Input, OF_ROW, OFFERED, field, hidden};
+use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
 use super::table::{Cell, Row, Table, action, view};
 use super::{Listing, TopicTexts};
 use crate::commands::quote;
 use crate::text::{DisplayTime, duration, short_digest};
+
+const PASSWORD: Field = field("password", "Password or token")
+    .input(Input::Line("password"))
+    .argument("--upstream-password-file FILE");
+const ALLOW: Field =
+    field("allow", "Only repositories like").input(Input::Words).argument("--allow {}").example("library/*");
+const COOL_DOWN: Field = field("cool_down", "Cool-down")
+    .argument("--cool-down {}")
+    .example("3d")
+    .hint("A tag keeps its image for this time after the other registry has moved it.");
 
 pub(super) static TEXTS: TopicTexts = TopicTexts {
     name: "caches",
@@ -27,21 +37,40 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                 field("user", "User at that registry")
                     .argument("--upstream-user {}")
                     .hint("Empty: pull without a login."),
-                field("password", "Password or token")
-                    .input(Input::Line("password"))
-                    .argument("--upstream-password-file FILE"),
-                field("allow", "Only repositories like")
-                    .input(Input::Words)
-                    .argument("--allow {}")
-                    .example("library/*"),
-                field("cool_down", "Cool-down")
-                    .argument("--cool-down {}")
-                    .example("3d")
-                    .hint("A tag keeps its image for this time after the other registry has moved it."),
+                PASSWORD,
+                ALLOW,
+                COOL_DOWN,
             ],
             button: "Add cache",
             done: "The cache is added.",
             ..OFFERED
+        },
+        Form {
+            name: "update",
+            title: "Edit the cache {prefix}",
+            text: "It keeps its images, and the settings that this form does not have.",
+            command: "shoal cache update",
+            fields: &[
+                hidden("prefix"),
+                ALLOW.unset("allow"),
+                field("deny", "Never repositories like")
+                    .input(Input::Words)
+                    .argument("--deny {}")
+                    .unset("deny"),
+                field("tag_ttl", "Time between two checks of a tag")
+                    .argument("--tag-ttl {}")
+                    .unset("tag-ttl")
+                    .example("10m")
+                    .hint("Empty: as the nodes are configured."),
+                COOL_DOWN.unset("cool-down"),
+                field("user", "New user at that registry")
+                    .argument("--upstream-user {}")
+                    .hint("Empty: the login stays."),
+                PASSWORD,
+            ],
+            button: "Save cache",
+            done: "The cache is saved.",
+            ..OF_ROW
         },
         Form {
             name: "test",
@@ -85,6 +114,7 @@ pub fn listing(caches: &[CacheInfo], now_ms: u64) -> Listing {
             ],
             actions: vec![
                 view("Tags", &prefix),
+                action("Edit", "update", &prefix),
                 action("Test", "test", &prefix),
                 action("Delete", "delete", &prefix),
             ],
@@ -94,7 +124,12 @@ pub fn listing(caches: &[CacheInfo], now_ms: u64) -> Listing {
         (&["Prefix", "Registry", "Repositories", "Created"], caches.iter().map(row).collect());
     Listing::new(
         "shoal cache list",
-        vec![Table { title: "", columns, rows, empty: "There are no caches yet." }],
+        vec![Table {
+            title: "",
+            columns,
+            rows,
+            empty: "There are no caches yet. Add one for docker.io, and builds no longer depend on it.",
+        }],
     )
 }
 

@@ -60,6 +60,8 @@ pub(super) struct Field {
     pub(super) input: Input,
     /// Part of the command if the field has a value, for which `{}` stands.
     pub(super) argument: &'static str,
+    /// Name with which the command unsets the value if the field is empty. Empty: it then stays as it is.
+    pub(super) unset: &'static str,
     pub(super) hint: &'static str,
     pub(super) example: &'static str,
     pub(super) default: &'static str,
@@ -69,7 +71,17 @@ pub(super) struct Field {
 /// Returns an optional line of text whose value is a positional argument.
 pub(super) const fn field(name: &'static str, label: &'static str) -> Field {
     let input = Input::Line("text");
-    Field { name, label, input, argument: "{}", hint: "", example: "", default: "", is_required: false }
+    Field {
+        name,
+        label,
+        input,
+        argument: "{}",
+        unset: "",
+        hint: "",
+        example: "",
+        default: "",
+        is_required: false,
+    }
 }
 
 /// Returns a field whose value comes from the address of the form.
@@ -84,6 +96,10 @@ impl Field {
 
     pub(super) const fn argument(self, argument: &'static str) -> Self {
         Self { argument, ..self }
+    }
+
+    pub(super) const fn unset(self, unset: &'static str) -> Self {
+        Self { unset, ..self }
     }
 
     pub(super) const fn hint(self, hint: &'static str) -> Self {
@@ -129,6 +145,7 @@ impl FilledField {
     /// Returns the field's part of the command, with a space before it. `console.js` does the same while the user types.
     fn argument(&self) -> String {
         let values = match (self.field.input, self.value.as_str()) {
+            (_, "") if !self.field.unset.is_empty() => return format!(" --unset {}", self.field.unset),
             (_, "") => vec![self.placeholder()],
             (Input::Words, text) => words(text),
             (_, text) => vec![text.to_owned()],
@@ -181,6 +198,13 @@ impl FilledForm {
 
     pub fn words(&self, name: &str) -> Vec<String> {
         words(self.get(name))
+    }
+
+    /// Returns the names of the values that the user has emptied, for the `unset` of an update.
+    pub fn unset(&self) -> Vec<String> {
+        let emptied =
+            self.fields.iter().filter(|filled| filled.value.is_empty() && !filled.field.unset.is_empty());
+        emptied.map(|filled| filled.field.unset.to_owned()).collect()
     }
 
     pub fn is_checked(&self, name: &str) -> bool {

@@ -3,10 +3,13 @@
 //! Lists and forms are data, so all topics look and behave alike. A topic's module has its forms and builds its tables.
 
 pub mod audit;
+pub mod backups;
 pub mod caches;
+pub mod exports;
 mod form;
 pub mod gates;
 pub mod groups;
+pub mod imports;
 pub mod members;
 pub mod quotas;
 pub mod recalls;
@@ -38,6 +41,9 @@ pub enum Topic {
     Caches,
     Webhooks,
     Quotas,
+    Imports,
+    Exports,
+    Backups,
     Audit,
 }
 
@@ -53,19 +59,18 @@ struct TopicTexts {
 }
 
 impl Topic {
-    pub const ALL: [Self; 11] = [
-        Self::Members,
-        Self::Robots,
-        Self::Retention,
-        Self::Users,
-        Self::Groups,
-        Self::Gates,
-        Self::Recalls,
-        Self::Caches,
-        Self::Webhooks,
-        Self::Quotas,
-        Self::Audit,
+    /// The topics under their headings.
+    const GROUPS: [(&'static str, &'static [Self]); 5] = [
+        ("Teams", &[Self::Members, Self::Robots, Self::Retention, Self::Webhooks]),
+        ("People", &[Self::Users, Self::Groups]),
+        ("Limits", &[Self::Gates, Self::Recalls, Self::Quotas]),
+        ("Other registries", &[Self::Caches, Self::Imports, Self::Exports]),
+        ("Cluster", &[Self::Backups, Self::Audit]),
     ];
+
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::GROUPS.into_iter().flat_map(|(_, topics)| topics).copied()
+    }
 
     fn texts(self) -> &'static TopicTexts {
         match self {
@@ -79,12 +84,15 @@ impl Topic {
             Self::Caches => &caches::TEXTS,
             Self::Webhooks => &webhooks::TEXTS,
             Self::Quotas => &quotas::TEXTS,
+            Self::Imports => &imports::TEXTS,
+            Self::Exports => &exports::TEXTS,
+            Self::Backups => &backups::TEXTS,
             Self::Audit => &audit::TEXTS,
         }
     }
 
     pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|topic| topic.texts().name == name)
+        Self::all().find(|topic| topic.texts().name == name)
     }
 
     /// Returns the form that the parameter or field `do` names.
@@ -105,13 +113,18 @@ pub struct SettingsFrame {
 }
 
 impl SettingsFrame {
-    fn navigation(&self) -> Vec<NavigationLink> {
+    /// Returns the headings with their links.
+    fn navigation(&self) -> Vec<(&'static str, Vec<NavigationLink>)> {
         let link = |topic: &Topic| NavigationLink {
             name: topic.texts().title,
             address: topic.link(&self.frame, &[]),
             is_current: *topic == self.topic,
         };
-        self.open_topics.iter().map(link).collect()
+        let open = |topics: &[Topic]| -> Vec<_> {
+            topics.iter().filter(|topic| self.open_topics.contains(topic)).map(link).collect()
+        };
+        let groups = Topic::GROUPS.into_iter().map(|(heading, topics)| (heading, open(topics)));
+        groups.filter(|(_, links)| !links.is_empty()).collect()
     }
 
     fn address(&self) -> String {
@@ -216,6 +229,7 @@ impl ListPage {
             is_current: at == 0,
         };
         listing.remarks.iter_mut().for_each(|remark| *remark = crate::text::visible(remark));
+        listing.notes.iter_mut().for_each(|note| *note = crate::text::visible(note));
         listing.command += &settings.command_end();
         Self {
             done: topic.form(&query.done).map(|form| form.done),

@@ -50,7 +50,7 @@ fn a_refused_form_keeps_its_texts_but_no_password() {
 
 #[test]
 fn the_forms_of_a_topic_have_different_names() {
-    for topic in Topic::ALL {
+    for topic in Topic::all() {
         assert_eq!(Topic::parse(topic.texts().name), Some(topic));
         for form in topic.texts().forms {
             assert_eq!(topic.form(form.name), Some(form));

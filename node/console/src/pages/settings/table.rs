@@ -2,7 +2,7 @@
 
 use super::ListQuery;
 use crate::link::link;
-use crate::text::{DisplayTime, shorten};
+use crate::text::{DisplayTime, shorten, visible};
 
 pub struct Table {
     /// Empty: the page's title says it.
@@ -79,6 +79,11 @@ impl Cell {
 
     pub(super) fn badge(class: &'static str, word: impl ToString) -> Self {
         Self::Badges(String::new(), vec![(class, word.to_string())])
+    }
+
+    /// Returns a whole reason, with a badge.
+    pub(super) fn reason(text: &str, class: &'static str, word: &str) -> Self {
+        Self::Badges(visible(text), vec![(class, word.to_owned())])
     }
 
     /// Returns a name with the badges whose condition holds.

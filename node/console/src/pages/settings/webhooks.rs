@@ -3,11 +3,35 @@
 use proto::admin::integration::Integration;
 use proto::integration::{EventFormat, Webhook};
 
-use super::form::{DELETION, Form, Input, OF_ROW, OFFERED, field, hidden};
+use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
 use super::robots::TEAM;
 use super::table::{Cell, Row, Table, action};
 use super::{Listing, Outcome, TopicTexts};
 use crate::text::shorten;
+
+const URL: Field =
+    field("url", "URL").required().input(Input::Line("url")).example("https://chat.example/hook");
+const FORMAT: Field = field("format", "Body").argument("--{}").input(Input::Select(&[
+    ("", "CloudEvents"),
+    ("slack", "Slack, Mattermost, Rocket.Chat"),
+    ("eventbridge", "Amazon EventBridge"),
+]));
+const WHOLE: Field = field("whole", "One event for a push, without its platforms and signatures")
+    .input(Input::Checkbox)
+    .argument("--whole-images");
+const KINDS: Field = field("kinds", "Events")
+    .input(Input::Words)
+    .argument("--kind {}")
+    .example("image.pushed tag.moved")
+    .hint("Empty: all kinds.");
+const REPOSITORIES: Field = field("repositories", "Repositories")
+    .input(Input::Words)
+    .argument("--repository {}")
+    .example("team/*")
+    .hint("Empty: all, or those of the team.");
+const AUTHORIZATION: Field = field("authorization", "Authorization header")
+    .input(Input::Line("password"))
+    .argument("--authorization FILE");
 
 pub(super) static TEXTS: TopicTexts = TopicTexts {
     name: "webhooks",
@@ -22,34 +46,38 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             command: "shoal webhook set",
             fields: &[
                 field("name", "Name").required().example("chat"),
-                field("url", "URL").required().input(Input::Line("url")).example("https://chat.example/hook"),
-                field("format", "Body").argument("--{}").input(Input::Select(&[
-                    ("", "CloudEvents"),
-                    ("slack", "Slack, Mattermost, Rocket.Chat"),
-                    ("eventbridge", "Amazon EventBridge"),
-                ])),
-                field("whole", "One event for a push, without its platforms and signatures")
-                    .input(Input::Checkbox)
-                    .argument("--whole-images"),
-                field("kinds", "Events")
-                    .input(Input::Words)
-                    .argument("--kind {}")
-                    .example("image.pushed tag.moved")
-                    .hint("Empty: all kinds."),
-                field("repositories", "Repositories")
-                    .input(Input::Words)
-                    .argument("--repository {}")
-                    .example("team/*")
-                    .hint("Empty: all, or those of the team."),
+                URL,
+                FORMAT,
+                WHOLE,
+                KINDS,
+                REPOSITORIES,
                 TEAM.hint("Its leads manage the webhook. Empty: your team, if you are a lead."),
-                field("authorization", "Authorization header")
-                    .input(Input::Line("password"))
-                    .argument("--authorization FILE")
-                    .hint("Such as Bearer TOKEN. It is stored encrypted."),
+                AUTHORIZATION.hint("Such as Bearer TOKEN. It is stored encrypted."),
             ],
             button: "Save webhook",
             done: "The webhook is saved.",
             ..OFFERED
+        },
+        Form {
+            name: "update",
+            title: "Edit the webhook {name}",
+            text: "It keeps its secret, its waiting events, and the settings that this form does not have.",
+            command: "shoal webhook update",
+            fields: &[
+                hidden("name"),
+                URL,
+                FORMAT.unset("format"),
+                WHOLE.unset("whole-images"),
+                KINDS.unset("kind"),
+                REPOSITORIES.unset("repository"),
+                AUTHORIZATION.hint("Empty: the stored header stays."),
+                field("no_header", "Send no Authorization header")
+                    .input(Input::Checkbox)
+                    .argument("--unset authorization"),
+            ],
+            button: "Save webhook",
+            done: "The webhook is saved.",
+            ..OF_ROW
         },
         Form {
             name: "test",
@@ -83,12 +111,6 @@ pub fn listing(webhooks: &[Integration<Webhook>]) -> Listing {
         ];
         let kinds: Vec<&str> = settings.kinds.iter().map(String::as_str).collect();
         let kinds = if kinds.is_empty() { "all".to_owned() } else { kinds.join(", ") };
-        let state = match (&webhook.failure, webhook.waits_since_ms) {
-            (Some(failure), _) => Cell::marked(failure, &[(true, "bad", "failing")]),
-            _ if webhook.refused > 0 => Cell::badge("warning", format!("{} refused", webhook.refused)),
-            (None, Some(_)) => Cell::badge("warning", "sending"),
-            (None, None) => Cell::badge("good", "up to date"),
-        };
         Row {
             cells: vec![
                 Cell::marked(&webhook.name, &marks),
@@ -98,16 +120,35 @@ pub fn listing(webhooks: &[Integration<Webhook>]) -> Listing {
                         .into_iter()
                         .chain(settings.selection.repositories.iter().map(|name| format!("in {name}"))),
                 ),
-                state,
+                state(webhook),
             ],
-            actions: vec![action("Test", "test", &name), action("Delete", "delete", &name)],
+            actions: vec![
+                action("Edit", "update", &name),
+                action("Test", "test", &name),
+                action("Delete", "delete", &name),
+            ],
         }
     };
     let (columns, rows) = (&["Webhook", "URL", "Events", "State"], webhooks.iter().map(row).collect());
     Listing::new(
         "shoal webhook list",
-        vec![Table { title: "", columns, rows, empty: "There are no webhooks yet." }],
+        vec![Table {
+            title: "",
+            columns,
+            rows,
+            empty: "There are no webhooks yet. Add one to tell a chat or a deployment about each push.",
+        }],
     )
+}
+
+/// Says whether a webhook or an export has sent everything.
+pub(super) fn state<T>(integration: &Integration<T>) -> Cell {
+    match (&integration.failure, integration.waits_since_ms) {
+        (Some(failure), _) => Cell::reason(failure, "bad", "failing"),
+        _ if integration.refused > 0 => Cell::badge("warning", format!("{} refused", integration.refused)),
+        (None, Some(_)) => Cell::badge("warning", "sending"),
+        (None, None) => Cell::badge("good", "up to date"),
+    }
 }
 
 /// The only page that shows the key with which a webhook signs.

@@ -1,12 +1,13 @@
 //! `/settings/caches`, and with `?prefix=` one cache.
 
 use ::console::pages::settings::{FilledForm, Listing, Outcome, caches as page};
-use control::Result;
 use control::caches::{self, CacheQuery};
-use control::documents::SettingQuery;
+use control::documents::{Mode, SettingQuery};
+use control::{Error, Result};
 use proto::admin::caches::{CacheTarget, NewCache};
+use serde_json::json;
 
-use super::{Change, PageRequest, parse_optional};
+use super::{Change, PageRequest, Values, parse_optional, update};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = CacheQuery { registry: request.registry_name(), prefix: None };
@@ -31,6 +32,17 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
                     .await?;
             Ok(Change::Show(Outcome::of_test(&test.upstream, test.problem.as_deref())))
         }
+        "update" => {
+            let changes = json!({
+                "allow": form.words("allow"), "deny": form.words("deny"), "tag_ttl_seconds": seconds(form, "tag_ttl")?,
+                "cool_down_seconds": seconds(form, "cool_down")?,
+                "user": form.optional("user"), "password": form.optional("password"),
+            });
+            let update = update(request, form.get("prefix"), form, changes);
+            Ok(Change::Saved(
+                caches::changes::update(control, actor, Mode::Store, update).await?.difference.remarks(),
+            ))
+        }
         "delete" => {
             caches::remove(control, actor, CacheQuery { registry, prefix }).await.map(|_| Change::Done)
         }
@@ -42,8 +54,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
                 user: form.optional("user"),
                 password: form.optional("password"),
                 allow: form.words("allow"),
-                cool_down_seconds: parse_optional::<humantime::Duration>(form, "cool_down")?
-                    .map(|time| time.as_secs()),
+                cool_down_seconds: seconds(form, "cool_down")?,
                 ..NewCache::default()
             };
             let added = caches::create(control, actor, cache).await?;
@@ -52,4 +63,27 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
             )))
         }
     }
+}
+
+pub(super) async fn present(request: &PageRequest) -> Result<Values> {
+    let query = CacheQuery { registry: request.registry_name(), prefix: None };
+    let all = caches::list(request.control(), &request.actor, query).await?.caches;
+    let cache = all.into_iter().find(|cache| cache.prefix == request.query.get("prefix"));
+    let cache = cache.ok_or(Error::NotFound("there is no such cache: open the list again"))?;
+    let time = |seconds: u64| {
+        let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')];
+        let (length, unit) =
+            units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, 's'));
+        format!("{}{unit}", seconds / length)
+    };
+    Ok(vec![
+        ("allow", cache.allow.join(" ")),
+        ("deny", cache.deny.join(" ")),
+        ("tag_ttl", cache.tag_ttl_seconds.map(time).unwrap_or_default()),
+        ("cool_down", cache.cool_down_seconds.map(time).unwrap_or_default()),
+    ])
+}
+
+fn seconds(form: &FilledForm, name: &str) -> Result<Option<u64>> {
+    Ok(parse_optional::<humantime::Duration>(form, name)?.map(|time| time.as_secs()))
 }

@@ -10,6 +10,7 @@ mod quotas;
 mod recalls;
 mod retention;
 mod robots;
+mod transfers;
 mod users;
 mod webhooks;
 
@@ -28,7 +29,9 @@ use axum::response::Response;
 use control::access::iam::{self, AccountQuery};
 use control::{Error, Result};
 use proto::admin::iam::{Done, IamCall};
+use proto::admin::setting::SettingUpdate;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::form::Parameters;
 use super::reply;
@@ -79,6 +82,7 @@ async fn list_after(
         Topic::Audit => &audit::PARAMETERS[..],
         Topic::Caches => &["prefix"],
         Topic::Recalls => &["digest"],
+        Topic::Imports | Topic::Exports => &["name"],
         _ => &[],
     };
     let query = ListQuery {
@@ -98,19 +102,30 @@ async fn list_after(
         Topic::Caches => caches::list(request).await,
         Topic::Webhooks => webhooks::list(request).await,
         Topic::Quotas => quotas::list(request).await,
+        Topic::Imports => transfers::imports(request).await,
+        Topic::Exports => transfers::exports(request).await,
+        Topic::Backups => transfers::backups(request).await,
         Topic::Audit => audit::list(request, &query).await,
     }?;
     listing.remarks = remarks;
     Ok(reply::html(StatusCode::OK, render(&ListPage::new(frame(request, topic), listing, query))))
 }
 
-/// Shows a form with the values in its address.
+/// Shows a form with the values in its address. One that edits a setting has the present values, which may be secret.
 pub(super) async fn show_form(request: &PageRequest, topic: Topic, form: &'static Form) -> Result<Response> {
     if !request.may_open(topic)? {
         // Fails, and names the missing permission.
         return list(request, topic).await;
     }
-    let page = FormPage::new(frame(request, topic), form.fill(|name| request.query.find(name)), None, None);
+    let present = match (topic, form.name) {
+        (Topic::Webhooks, "update") => webhooks::present(request).await?,
+        (Topic::Caches, "update") => caches::present(request).await?,
+        _ => Vec::new(),
+    };
+    let stored =
+        |name: &str| present.iter().find(|(field, _)| *field == name).map(|(_, value)| value.as_str());
+    let form = form.fill(|name| stored(name).or_else(|| request.query.find(name)));
+    let page = FormPage::new(frame(request, topic), form, None, None);
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
@@ -134,7 +149,7 @@ pub(super) async fn submit(
         Topic::Caches => caches::change(request, &form).await,
         Topic::Webhooks => webhooks::change(request, &form, is_previewed).await,
         Topic::Quotas => quotas::change(request, &form).await,
-        Topic::Audit => Err(NO_SUCH_CHANGE),
+        Topic::Imports | Topic::Exports | Topic::Backups | Topic::Audit => Err(NO_SUCH_CHANGE),
     };
     let frame = frame(request, topic);
     Ok(match result {
@@ -153,6 +168,16 @@ pub(super) async fn submit(
             reply::refusal(status_code(&error), render(&page), error.to_string(), None)
         }
     })
+}
+
+/// Names and values of the fields of a form.
+type Values = Vec<(&'static str, String)>;
+
+/// Returns the update that sets the members of `changes` that are not empty, and unsets what the user has emptied.
+fn update(request: &PageRequest, name: &str, form: &FilledForm, changes: Value) -> SettingUpdate {
+    let mut changes = changes.as_object().cloned().unwrap_or_default();
+    changes.retain(|_, value| !value.is_null() && *value != json!([]));
+    SettingUpdate { registry: request.registry_name(), name: name.to_owned(), changes, unset: form.unset() }
 }
 
 /// Parses a field. The error names its label.

@@ -6,8 +6,9 @@ use control::documents::Mode;
 use control::integrations::{self, RegistryQuery, changes};
 use proto::admin::integration::{CreateIntegration, IntegrationRef};
 use proto::integration::{EventFormat, ImageFilter, Webhook};
+use serde_json::{Value, json};
 
-use super::{Change, PageRequest, parse_optional, previewing};
+use super::{Change, PageRequest, Values, parse_optional, previewing, update};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = RegistryQuery { registry: request.registry_name() };
@@ -23,6 +24,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
                 integrations::test::<Webhook>(control, actor, IntegrationRef { registry, name }).await?;
             Ok(Change::Show(Outcome::of_test(form.get("name"), test.failure.as_deref())))
         }
+        "update" => edit(request, form).await,
         "delete" => integrations::remove::<Webhook>(control, actor, IntegrationRef { registry, name })
             .await
             .map(|_| Change::Done),
@@ -32,6 +34,35 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
                 .await
         }
     }
+}
+
+pub(super) async fn present(request: &PageRequest) -> Result<Values> {
+    let query =
+        IntegrationRef { registry: request.registry_name(), name: request.query.get("name").to_owned() };
+    let shown = changes::show::<Webhook>(request.control(), &request.actor, query).await?.settings;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let words = |list: &Value| list.as_array().into_iter().flatten().map(text).collect::<Vec<_>>().join(" ");
+    Ok(vec![
+        ("url", text(&shown["url"])),
+        ("format", text(&shown["format"]).replace("cloudevents", "")),
+        ("whole", if shown["whole_images"] == true { "on" } else { "" }.to_owned()),
+        ("kinds", words(&shown["kinds"])),
+        ("repositories", words(&shown["selection"]["repositories"])),
+    ])
+}
+
+async fn edit(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+    let new = webhook(form);
+    let repositories = Some(new.selection.repositories).filter(|all| !all.is_empty());
+    let changes = json!({
+        "url": new.url, "format": form.optional("format"), "whole_images": new.whole_images.then_some(true),
+        "kinds": new.kinds, "authorization": new.authorization,
+        "selection": repositories.map(|all| json!({"repositories": all})),
+    });
+    let mut update = update(request, form.get("name"), form, changes);
+    update.unset.extend(form.is_checked("no_header").then(|| "authorization".to_owned()));
+    let changed = changes::update::<Webhook>(request.control(), &request.actor, Mode::Store, update).await?;
+    Ok(Change::Saved(changed.difference.remarks()))
 }
 
 async fn set(request: &PageRequest, new: CreateIntegration<Webhook>, is_previewed: bool) -> Result<Change> {
