@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod console;
 pub mod content;
 pub mod distribution;
+pub mod docker;
 pub mod feeds;
 pub mod file_search;
 pub mod fsync;

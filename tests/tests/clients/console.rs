@@ -2,10 +2,10 @@
 
 use tests::Server;
 use tests::console::{copied_command, sign_in_at};
+use tests::docker::Docker;
 use tests::layout::GREETING;
 use tests::sandbox::Sandbox;
 
-use crate::clients::docker::Docker;
 use crate::clients::{helm, setup, write_build_context};
 
 /// Runs the first command that begins with `start` on a page, as a browser gets it from `host`.

@@ -1,5 +1,6 @@
 //! Pulls with docker, containerd and podman while upstream has a malicious image, and after a recall.
 
+use tests::docker::Docker;
 use tests::layout::{Entry, Layout};
 use tests::principal::{DEFAULT_ACCOUNT, command_output, write_file};
 use tests::sandbox::Sandbox;
@@ -7,7 +8,6 @@ use tests::upstream::MockUpstream;
 use tests::{Server, ServerOptions, clock};
 
 use crate::clients::ctr::{Containerd, credentials, edge_containerd};
-use crate::clients::docker::Docker;
 
 #[test]
 fn no_client_gets_an_image_that_was_public_for_three_hours_or_goes_past_a_recall() {

@@ -8,6 +8,7 @@ use tests::Server;
 use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::sha256;
+use tests::docker::Docker;
 use tests::sandbox::Sandbox;
 use tests::update::Application;
 use tests::wait::wait_until;
@@ -15,7 +16,6 @@ use tests::wait::wait_until;
 use crate::clients::bundles::Sites;
 use crate::clients::cosign::{REFERRERS_MODE, prepare, sign, verify_arguments};
 use crate::clients::ctr::{Containerd, credentials};
-use crate::clients::docker::Docker;
 use crate::clients::setup;
 
 /// Returns the digest of an image, and its only layer.

@@ -3,6 +3,7 @@
 use serde_json::json;
 use tests::amazon::access_key;
 use tests::cluster::run_shoal;
+use tests::docker::Docker;
 use tests::layout::{Entry, Layout};
 use tests::mock_server::{MockServer, respond};
 use tests::sandbox::Sandbox;
@@ -11,7 +12,6 @@ use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
 use crate::clients::ctr::Containerd;
-use crate::clients::docker::Docker;
 
 /// A mirror, and the registry that it caches.
 struct Mirror {

@@ -3,6 +3,7 @@
 
 use serde_json::json;
 use tests::amazon::access_key;
+use tests::docker::Docker;
 use tests::layout::{Entry, Layout};
 use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, write_file};
 use tests::sandbox::Sandbox;
@@ -10,7 +11,6 @@ use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
 use crate::clients::ctr::Containerd;
-use crate::clients::docker::Docker;
 
 const PUBLIC: &str = "public/app:v1";
 const PRIVATE: &str = "private/app:v1";

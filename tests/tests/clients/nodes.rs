@@ -3,10 +3,10 @@
 
 use tests::Server;
 use tests::cluster::Cluster;
+use tests::docker::Docker;
 use tests::layout::{Entry, Layout};
 use tests::sandbox::Sandbox;
 
-use crate::clients::docker::Docker;
 use crate::clients::write_build_context;
 
 /// Number of pushes through each node.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tests::content::unique_bytes;
+use tests::docker::Docker;
 use tests::layout::{Compression, Entry, GREETING, Layout};
 use tests::namespace::Namespace;
 use tests::process::Daemon;
@@ -17,7 +18,6 @@ use tests::wait::wait_for;
 use tests::{Server, ServerOptions, tls};
 
 use crate::clients::ctr::Containerd;
-use crate::clients::docker::Docker;
 use crate::clients::{ctr, helm, write_build_context};
 
 /// Longest time for a proxy to start, on a busy machine.

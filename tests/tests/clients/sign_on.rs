@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::console::{copied_command, form_token_at, submit};
+use tests::docker::Docker;
 use tests::http::Client;
 use tests::issuer::{
     AUDIENCE, Issuer, SigningKey, allow_loopback, create_role, exchange, last_cookie, now_s,
@@ -23,7 +24,6 @@ use tests::wait::wait_until;
 use tests::{Server, ServerOptions, clock};
 
 use crate::clients::ctr::Containerd;
-use crate::clients::docker::Docker;
 use crate::clients::{helm, write_build_context};
 
 const GITHUB: &str = "https://token.actions.githubusercontent.com";

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use tests::cluster::CLUSTER_TIMEOUT;
+use tests::docker::Docker;
 use tests::machine::run_on_machine_copy;
 use tests::namespace::Namespace;
 use tests::process::{Daemon, run_command};
@@ -15,7 +16,6 @@ use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
 use crate::clients::ctr::{Containerd, credentials};
-use crate::clients::docker::Docker;
 use crate::clients::write_build_context;
 
 /// The node's address towards the site. docker takes only loopback addresses for insecure.
