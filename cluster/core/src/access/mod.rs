@@ -11,7 +11,7 @@ mod resource;
 use proto::identity::NodeId;
 
 use crate::command::node::Admission;
-use crate::command::{Command, ImageCommand, NodeCommand};
+use crate::command::{Command, ImageCommand, NodeCommand, PrincipalCommand};
 pub use action::{Action, Verb};
 pub use grant::grant_command;
 pub use policy::{AllowReason, Caller, Context, Decision, DenyReason, Policies};
@@ -19,7 +19,7 @@ pub use request::{AccessSettings, ConditionRefusal, Permission, Request, decide,
 pub use resource::Resource;
 
 /// Checks whether the edge `node` may propose a command. An edge often runs in a place that nobody guards. So it may
-/// only report about itself, report pulls and traffic, renew leases of blobs, and forward join requests with a token.
+/// only report about itself, report pulls, uses of tokens and traffic, renew leases of blobs, and forward join requests with a token.
 /// `level` is the cluster's format level.
 pub fn edge_may_propose(node: NodeId, level: u32, command: &Command) -> bool {
     match command {
@@ -41,6 +41,7 @@ pub fn edge_may_propose(node: NodeId, level: u32, command: &Command) -> bool {
         Command::Image(command) => {
             matches!(**command, ImageCommand::RecordPulls(_) | ImageCommand::RecordTraffic(_))
         }
+        Command::Principal(command) => matches!(**command, PrincipalCommand::RecordTokenUse { .. }),
         _ => false,
     }
 }
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
     use crate::command::image::ImageIdentifier;
     use crate::command::node::{DiskState, NodeInfo, Removal, UpdateNode};
-    use crate::command::{ConfirmCopies, PrincipalCommand, Receipt, RepositoryCommand};
+    use crate::command::{ConfirmCopies, Receipt, RepositoryCommand};
     use crate::key::RepositoryId;
     use crate::record::StorageClass;
 
@@ -106,6 +107,10 @@ mod tests {
         assert!(!may(&Command::RecountCopies { limit: 1 }));
         let revoke = PrincipalCommand::RevokeRobotToken { id: [1; 16] };
         assert!(!may(&Command::Principal(Box::new(revoke))), "an edge cannot change principals");
+        assert!(may(&Command::Principal(Box::new(PrincipalCommand::RecordTokenUse {
+            id: [1; 16],
+            at_ms: 1
+        }))));
         let repository = RepositoryId { registry: registry("000000000001"), name: "a".parse().unwrap() };
         let untag = RepositoryCommand::Untag { repository, keys: [].into() };
         assert!(!may(&Command::Repository(Box::new(untag))), "an edge cannot change repositories");

@@ -26,6 +26,7 @@ pub struct Permission {
     context: Context,
     detail: Option<String>,
     has_proved_password: bool,
+    is_for_personal_tokens: bool,
     is_delegated: bool,
 }
 
@@ -57,6 +58,7 @@ impl Permission {
             context: Context::default(),
             detail: None,
             has_proved_password: false,
+            is_for_personal_tokens: false,
             is_delegated: false,
         }
     }
@@ -79,6 +81,11 @@ impl Permission {
     /// own user, the request needs no Allow.
     pub fn with_proved_password(self) -> Self {
         Self { has_proved_password: true, ..self }
+    }
+
+    /// Marks a request that concerns only personal tokens. If the resource is the caller's own user, it needs no Allow.
+    pub fn for_personal_tokens(self) -> Self {
+        Self { is_for_personal_tokens: true, ..self }
     }
 
     /// Marks a request that concerns only repositories which the caller administers, such as a grant on them. It needs
@@ -248,8 +255,15 @@ pub fn decide<'p>(request: &Request<'_>, settings: &AccessSettings, policies: &P
     };
     match decision {
         Decision::Deny(DenyReason::Explicit(_)) => decision,
-        Decision::Deny(DenyReason::NoAllow) if is_own_password(request) => {
+        Decision::Deny(DenyReason::NoAllow)
+            if request.permission.has_proved_password && is_own_user(request) =>
+        {
             Decision::Allow(AllowReason::OwnPassword)
+        }
+        Decision::Deny(DenyReason::NoAllow)
+            if request.permission.is_for_personal_tokens && is_own_user(request) =>
+        {
+            Decision::Allow(AllowReason::OwnPersonalTokens)
         }
         Decision::Deny(DenyReason::NoAllow) if request.permission.is_delegated => {
             Decision::Allow(AllowReason::Delegated)
@@ -284,10 +298,9 @@ fn allowed_without_login<'p>(
     Some(decide_by_policies(&request, settings, &of_resource)).filter(Decision::is_allowed)
 }
 
-fn is_own_password(request: &Request<'_>) -> bool {
+fn is_own_user(request: &Request<'_>) -> bool {
     let Caller::User(account, name) = request.caller else { return false };
-    request.permission.has_proved_password
-        && request.permission.resource == Owner::User(account.clone(), name.clone()).into()
+    request.permission.resource == Owner::User(account.clone(), name.clone()).into()
 }
 
 /// Whether a policy denies the request for one of `tags` by a condition on the tag ([`policy::denies_tags`]).

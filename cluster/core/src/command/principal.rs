@@ -145,6 +145,19 @@ pub struct CreateRobotToken {
     pub team: Option<GrantPattern>,
 }
 
+/// The fields are those of [`CreateRobotToken`] and [`PersonalToken`](crate::record::PersonalToken).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreatePersonalToken {
+    pub id: [u8; 16],
+    pub owner: Owner,
+    pub name: String,
+    pub secret_hash: Redacted<[u8; 32]>,
+    pub expires_ms: u64,
+    pub login_index: u64,
+    pub provider: Option<ProviderName>,
+    pub provider_generation: String,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PrincipalCommand {
     /// Creates an account with its root user.
@@ -203,6 +216,11 @@ pub enum PrincipalCommand {
     RevokeRobotToken { id: [u8; 16] },
     /// Revokes the authorization token with this id, which expires at `until_ms`.
     RevokeAuthorization { id: [u8; 16], until_ms: u64 },
+    /// Creates a robot token that ends with its user's sessions. Needs level
+    /// [`PERSONAL_TOKENS`](crate::format_level::PERSONAL_TOKENS), like the next one.
+    CreatePersonalToken(CreatePersonalToken),
+    /// Stores when a personal token was used, unless a later use is known. Does nothing for other tokens.
+    RecordTokenUse { id: [u8; 16], at_ms: u64 },
 }
 
 impl PrincipalCommand {
@@ -210,6 +228,7 @@ impl PrincipalCommand {
         match *self {
             Self::ReplacePolicy { .. } => format_level::CONDITIONAL_POLICIES,
             Self::SignIn(_) | Self::LinkUser { .. } | Self::SetUserDisabled { .. } => format_level::SIGN_ON,
+            Self::CreatePersonalToken(_) | Self::RecordTokenUse { .. } => format_level::PERSONAL_TOKENS,
             Self::RehashPassword { .. } => format_level::IMPORTS,
             Self::UnlinkUser { .. } | Self::BeginPasswordExpiry => format_level::PASSWORD_EXPIRY,
             Self::CreateRobotToken(ref create) if create.team.is_some() => format_level::TEAMS,
@@ -227,6 +246,7 @@ impl PrincipalCommand {
             | Self::CreateUser(_)
             | Self::CreateGroup { .. }
             | Self::CreateRole(_)
+            | Self::CreatePersonalToken(_)
             | Self::CreateAccessKey(_)
             | Self::CreateRobotToken(_) => true,
             Self::SetMembership(set) => set.membership == Membership::Member,
@@ -247,6 +267,7 @@ impl PrincipalCommand {
                 person.issuer.len() + person.subject.len() + names
             }
             Self::LinkUser { person, .. } => person.issuer.len() + person.subject.len(),
+            Self::CreatePersonalToken(create) => create.name.len() + create.provider_generation.len(),
             Self::CreateRole(create) => create.trust_policy.len(),
             Self::UpdateRole(update) => len(&update.trust_policy),
             Self::PutPolicy { text, .. } | Self::TransferRobotToken { policy: text, .. } => text.len(),

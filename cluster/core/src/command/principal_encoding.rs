@@ -4,8 +4,9 @@ use proto::wire::command as wire;
 use wire::principal_command::Kind;
 
 use super::principal::{
-    CreateAccessKey, CreateAccount, CreateRobotToken, CreateRole, CreateUser, Deletion, Membership,
-    PasswordChange, PersonId, PrincipalCommand, SetLogin, SetMembership, SignIn, TokenChange, UpdateRole,
+    CreateAccessKey, CreateAccount, CreatePersonalToken, CreateRobotToken, CreateRole, CreateUser, Deletion,
+    Membership, PasswordChange, PersonId, PrincipalCommand, SetLogin, SetMembership, SignIn, TokenChange,
+    UpdateRole,
 };
 use crate::codec::{WireError, WireField, choice, message, oneof, pair, required};
 use crate::record::{Entity, Owner, Redacted};
@@ -38,6 +39,8 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
     CreateRobotToken(create) = CreateRobotToken(create),
     RevokeRobotToken { id } = RevokeRobotToken(wire::RevokeRobotToken { id }),
     RevokeAuthorization { id, until_ms } = RevokeAuthorization(wire::RevokeAuthorization { id, until_ms }),
+    CreatePersonalToken(create) = CreatePersonalToken(create),
+    RecordTokenUse { id, at_ms } = RecordTokenUse(wire::RecordTokenUse { id, at_ms }),
 } to_wire {
     Self::ReencryptAccessKey { id, previous_key_number, secret } => {
         let (encrypted_secret, key_number) = secret.to_wire();
@@ -55,6 +58,18 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
 });
 message!(CreateAccount = CreateAccount { account, name, root_password_hash });
 message!(CreateUser = CreateUser { account, name, password_hash });
+message!(
+    CreatePersonalToken = CreatePersonalToken {
+        id,
+        owner,
+        name,
+        secret_hash,
+        expires_ms,
+        login_index,
+        provider,
+        provider_generation
+    }
+);
 message!(PersonId = PersonId { provider, issuer, subject });
 message!(SignIn = SignIn { account, person, name, linked_groups, groups });
 message!(SetMembership = SetMembership { account, user, group; membership = is_member });

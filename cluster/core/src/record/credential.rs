@@ -1,11 +1,12 @@
 //! Records of access keys and robot tokens, and of revoked authorization tokens.
 
 use proto::grant::GrantPattern;
+use proto::oidc::ProviderName;
 pub use proto::secret::EncryptedSecret;
 use proto::wire::record as wire;
 
 use super::{Owner, Redacted, record};
-use crate::codec::{choice, wire_field};
+use crate::codec::{choice, message, wire_field};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KeyState {
@@ -39,6 +40,21 @@ pub struct RobotTokenRecord {
     pub created_ms: u64,
     /// Repositories that own the token, such as `payments/*`. It can do no more than `admin` on them.
     pub team: Option<GrantPattern>,
+    /// `Some`: its owner made it for herself in the console. It has no policy, and never belongs to a team.
+    pub personal: Option<PersonalToken>,
+}
+
+/// The session that made a personal token. The token ends when all such sessions do, as at a logout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PersonalToken {
+    /// Log index at which the session began.
+    pub login_index: u64,
+    /// `None`: the session began with a password.
+    pub provider: Option<ProviderName>,
+    /// Text that the provider's sessions had then. Its logout changes the text.
+    pub provider_generation: String,
+    /// Last reported login with the token.
+    pub used_ms: Option<u64>,
 }
 
 impl RobotTokenRecord {
@@ -69,8 +85,9 @@ wire_field!(EncryptedSecret as (Vec<u8>, u32): |secret| (secret.bytes.clone(), s
 record!(AccessKeyRecord = AccessKey { created_ms; state = is_active } split {
     owner = (account, user), secret = (encrypted_secret, key_number)
 });
-record!(RobotTokenRecord = RobotToken { name, secret_hash, policy, expires_ms, created_ms, team } split {
+record!(RobotTokenRecord = RobotToken { name, secret_hash, policy, expires_ms, created_ms, team, personal } split {
     owner = (account, user)
 });
+message!(PersonalToken = PersonalToken { login_index, provider, provider_generation, used_ms });
 record!(RevokedRecord = RevokedAuthorization { until_ms });
 record!(RevokedCountRecord = RevokedCount { count });

@@ -34,7 +34,9 @@ use crate::codec::{WireError, WireField};
 pub use blob::{BlobRecord, Copies};
 pub use bucket::{BucketRecord, BucketState, UploadQueue};
 pub(crate) use credential::RevokedCountRecord;
-pub use credential::{AccessKeyRecord, EncryptedSecret, KeyState, RevokedRecord, RobotTokenRecord};
+pub use credential::{
+    AccessKeyRecord, EncryptedSecret, KeyState, PersonalToken, RevokedRecord, RobotTokenRecord,
+};
 pub use document::{DocumentRecord, RegistryDocument};
 pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};

@@ -189,6 +189,9 @@ fn clamp_dates<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<(), V> {
     clamp(view, b"o", to_ms, |replica: &mut ReplicaRecord, visit| visit(&mut replica.at_ms))?;
     clamp(view, key::NODES, to_ms, |node: &mut NodeRecord, visit| visit(&mut node.joined_ms))?;
     clamp(view, key::ACCESS_KEYS, to_ms, |key: &mut AccessKeyRecord, visit| visit(&mut key.created_ms))?;
+    clamp(view, key::ROBOT_TOKENS, to_ms, |token: &mut RobotTokenRecord, visit| {
+        token.personal.iter_mut().flat_map(|personal| &mut personal.used_ms).for_each(visit)
+    })?;
     clamp(view, key::LEASES, to_ms + MAX_LEASE_MS, |lease: &mut LeaseRecord, visit| {
         visit(&mut lease.until_ms)
     })?;

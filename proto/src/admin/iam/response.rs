@@ -152,6 +152,12 @@ pub struct RobotTokenInfo {
     pub user: Option<String>,
     /// Policy document that restricts the token.
     pub policy: Option<String>,
+    /// Whether its user made it in the console. Such a token also ends with her sessions, and then counts as expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_personal: bool,
+    /// Last login with a personal token, exact to 10 minutes. Absent: there was none, or the token is not personal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_ms: Option<u64>,
 }
 
 /// Robot tokens, sorted by user or team, and by id. A user or team has at most 100.
@@ -174,7 +180,7 @@ impl RobotTokens {
                 format!("the robot {name} stops; to give it to a team: shoal robot transfer {id} --of={user}")
             }
         };
-        self.tokens.iter().filter(|token| !token.is_expired).map(note).collect()
+        self.tokens.iter().filter(|token| !token.is_expired && !token.is_personal).map(note).collect()
     }
 }
 

@@ -28,6 +28,8 @@ pub enum AllowReason<'p> {
     Authenticated,
     #[display("users may change their own password")]
     OwnPassword,
+    #[display("users manage their own personal tokens")]
+    OwnPersonalTokens,
     #[display("the caller administers the repositories that this is about")]
     Delegated,
     #[display("the registry is open for anonymous reading")]

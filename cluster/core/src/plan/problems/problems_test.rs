@@ -330,6 +330,7 @@ fn the_history_knows_since_when_a_problem_exists_and_when_it_ended() {
 fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
     let robot = |created_ms, expires_ms| {
         let token = RobotTokenRecord {
+            personal: None,
             team: None,
             owner: Owner::User("000000000001".parse().unwrap(), "alice".parse().unwrap()),
             name: "ci".to_owned(),

@@ -31,7 +31,8 @@ impl ExpiringRobot {
     /// `end_ms` is the end of the token or of its user's credentials. `None`: the token needs no warning now.
     pub fn of(id: TokenId, token: RobotTokenRecord, end_ms: Option<u64>, now_ms: u64) -> Option<Self> {
         let (expires_ms, ends_with_user) = (end_ms?, end_ms != token.expires_ms);
-        let is_due = needs_warning(token.created_ms, expires_ms, now_ms);
+        // The console tells its user of a personal token.
+        let is_due = token.personal.is_none() && needs_warning(token.created_ms, expires_ms, now_ms);
         let RobotTokenRecord { name, owner, team, policy, .. } = is_due.then_some(token)?;
         let grants = policy.as_deref().and_then(Grant::only_ones_in);
         let fits_team = grants.is_some_and(|all| all.iter().all(|grant| grant.owner == *owner.account()));

@@ -80,6 +80,8 @@ fn run<V: ViewMut>(view: &mut V, context: ApplyContext, command: PrincipalComman
         C::CreateRobotToken(create) => robot_token::create(view, context, create),
         C::TransferRobotToken { id, team, policy } => robot_token::transfer(view, context, &id, team, policy),
         C::RevokeRobotToken { id } => robot_token::revoke(view, &id),
+        C::CreatePersonalToken(create) => robot_token::create_personal(view, context, create),
+        C::RecordTokenUse { id, at_ms } => Ok(robot_token::record_use(view, context, &id, at_ms)?),
         C::RevokeAuthorization { id, until_ms } => revoked::revoke(view, context, &id, until_ms),
     }
 }

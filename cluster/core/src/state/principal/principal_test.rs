@@ -413,6 +413,44 @@ fn robot_tokens_are_listed_by_account_and_those_that_expired_make_room() {
 }
 
 #[test]
+fn a_personal_token_keeps_its_latest_use_and_takes_no_room_of_robots() {
+    let mut cluster = TestCluster::new();
+    cluster.done(create_user("alice", None));
+    cluster.done(create_token(1, user("alice"), None));
+    cluster.done(PrincipalCommand::CreatePersonalToken(CreatePersonalToken {
+        id: [2; 16],
+        owner: user("alice"),
+        name: "laptop".to_owned(),
+        secret_hash: Redacted([2; 32]),
+        expires_ms: 9000,
+        login_index: 3,
+        provider: "corp".parse().ok(),
+        provider_generation: "first".to_owned(),
+    }));
+    assert_eq!(account::account(&cluster.view, &default_account()).unwrap().unwrap().robot_tokens, 1);
+    cluster.now_ms = 5000;
+    for (number, at_ms, used_ms) in [
+        (1, 3000, None),
+        (3, 3000, None),
+        (2, 3000, Some(3000)),
+        (2, 2000, Some(3000)),
+        (2, u64::MAX, Some(5000)),
+    ] {
+        cluster.done(PrincipalCommand::RecordTokenUse { id: [number; 16], at_ms });
+        let token = robot_token::robot_token(&cluster.view, &[number; 16]).unwrap();
+        assert_eq!(token.and_then(|token| token.personal?.used_ms), used_ms, "{number} {at_ms}");
+    }
+    let transfer = PrincipalCommand::TransferRobotToken {
+        id: [2; 16],
+        team: "a/*".parse().unwrap(),
+        policy: "{}".to_owned(),
+    };
+    cluster.refused(transfer, PrincipalRefusal::NotFound(ResourceKind::RobotToken));
+    cluster.done(delete(entity(EntityKind::User, "alice"), Deletion::Forced));
+    assert_eq!(robot_token::robot_token(&cluster.view, &[2; 16]).unwrap(), None);
+}
+
+#[test]
 fn a_revoked_authorization_is_known_until_it_expires_by_itself() {
     let mut cluster = TestCluster::new();
     let revoke = |number: u8, until_ms| PrincipalCommand::RevokeAuthorization { id: [number; 16], until_ms };

@@ -263,9 +263,10 @@ pub(super) fn check(view: &MemoryView) {
         keys.insert(owned(&AccessKeyRecord::decode(&value).unwrap().owner, &key));
     }
     for (key, value) in of_kind(view, b'S') {
-        let owner = RobotTokenRecord::decode(&value).unwrap().owner;
+        let RobotTokenRecord { owner, personal, .. } = RobotTokenRecord::decode(&value).unwrap();
         tokens.insert(owned(&owner, &key));
-        *counts.entry((owner.account().as_str().as_bytes().to_vec(), b'S')).or_default() += 1;
+        *counts.entry((owner.account().as_str().as_bytes().to_vec(), b'S')).or_default() +=
+            u32::from(personal.is_none());
     }
     assert_eq!(keys_of_kind(view, b'A'), keys);
     assert_eq!(keys_of_kind(view, b'O'), tokens);

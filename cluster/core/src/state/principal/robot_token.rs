@@ -8,9 +8,9 @@ use super::super::records::{ApplyContext, StateError, StateResult, inconsistent,
 use super::account;
 use super::check::{CommandResult, check_capacity, check_limit};
 use super::entity::check_owner;
-use crate::command::principal::CreateRobotToken;
+use crate::command::principal::{CreatePersonalToken, CreateRobotToken};
 use crate::command::{Limit, PrincipalRefusal, ResourceKind};
-use crate::record::{Owner, RobotTokenRecord};
+use crate::record::{Owner, PersonalToken, RobotTokenRecord};
 use crate::view::{View, ViewMut};
 use crate::{format_level, key};
 
@@ -23,22 +23,78 @@ pub(super) fn create<V: ViewMut>(
     create: CreateRobotToken,
 ) -> CommandResult<(), V> {
     let CreateRobotToken { id, owner, name, secret_hash, policy, expires_ms, team } = create;
-    check_limit(name.len(), Limit::Text)?;
-    check_limit(policy.as_ref().map_or(0, String::len), Limit::TokenPolicyBytes)?;
-    check_owner(view, &owner)?;
+    let (created_ms, personal) = (context.now_ms, None);
     let record =
-        RobotTokenRecord { owner, name, secret_hash, policy, expires_ms, created_ms: context.now_ms, team };
+        RobotTokenRecord { owner, name, secret_hash, policy, expires_ms, created_ms, team, personal };
+    insert(view, context, id, record)
+}
+
+pub(super) fn create_personal<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    create: CreatePersonalToken,
+) -> CommandResult<(), V> {
+    let CreatePersonalToken { login_index, provider, provider_generation, .. } = create;
+    check_limit(provider_generation.len(), Limit::Text)?;
+    let record = RobotTokenRecord {
+        owner: create.owner,
+        name: create.name,
+        secret_hash: create.secret_hash,
+        policy: None,
+        expires_ms: Some(create.expires_ms),
+        created_ms: context.now_ms,
+        team: None,
+        personal: Some(PersonalToken { login_index, provider, provider_generation, used_ms: None }),
+    };
+    insert(view, context, create.id, record)
+}
+
+pub(super) fn record_use<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: &TokenId,
+    at_ms: u64,
+) -> StateResult<(), V> {
+    if let Some(mut token) = robot_token(view, id)?
+        && let Some(personal) = &mut token.personal
+    {
+        personal.used_ms = personal.used_ms.max(Some(at_ms.min(context.now_ms).max(token.created_ms)));
+        write(view, key::robot_token(id), &token);
+    }
+    Ok(())
+}
+
+/// Returns how much of [`Limit::RobotTokens`] a token takes. Every user can make personal tokens, which so must not
+/// take the room of robots.
+fn weight(token: &RobotTokenRecord) -> u32 {
+    token.personal.is_none().into()
+}
+
+fn insert<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: TokenId,
+    record: RobotTokenRecord,
+) -> CommandResult<(), V> {
+    check_limit(record.name.len(), Limit::Text)?;
+    check_limit(record.policy.as_ref().map_or(0, String::len), Limit::TokenPolicyBytes)?;
+    check_owner(view, &record.owner)?;
     if let Some(existing) = robot_token(view, &id)? {
         let is_same = existing == RobotTokenRecord { created_ms: existing.created_ms, ..record };
         return if is_same { Ok(()) } else { Err(PrincipalRefusal::Exists(ResourceKind::RobotToken).into()) };
     }
     let (id_of_account, expired) = (record.owner.account(), check_room(view, context, &record)?);
-    let count = account::existing(view, id_of_account)?.robot_tokens as usize;
-    check_capacity(count.saturating_sub(expired.len()), Limit::RobotTokens)?;
+    if weight(&record) > 0 {
+        let mut count = account::existing(view, id_of_account)?.robot_tokens;
+        for id in &expired {
+            count = count.saturating_sub(robot_token(view, id)?.as_ref().map_or(0, weight));
+        }
+        check_capacity(count as usize, Limit::RobotTokens)?;
+    }
 
     remove(view, &expired)?;
     let mut account = account::existing(view, id_of_account)?;
-    account.robot_tokens += 1;
+    account.robot_tokens += weight(&record);
     write(view, key::account(id_of_account), &account);
     put(view, &id, &record);
     Ok(())
@@ -52,7 +108,8 @@ pub(super) fn transfer<V: ViewMut>(
     policy: String,
 ) -> CommandResult<(), V> {
     check_limit(policy.len(), Limit::TokenPolicyBytes)?;
-    let before = robot_token(view, id)?.ok_or(PrincipalRefusal::NotFound(ResourceKind::RobotToken))?;
+    let before = robot_token(view, id)?.filter(|token| token.personal.is_none());
+    let before = before.ok_or(PrincipalRefusal::NotFound(ResourceKind::RobotToken))?;
     let after = RobotTokenRecord { team: Some(team), policy: Some(policy), ..before.clone() };
     if before.team != after.team {
         let expired = check_room(view, context, &after)?;
@@ -114,7 +171,7 @@ pub(super) fn remove<V: ViewMut>(view: &mut V, ids: &[TokenId]) -> CommandResult
     for id in ids {
         let Some(token) = robot_token(view, id)? else { continue };
         let mut account = account::existing(view, token.owner.account())?;
-        account.robot_tokens = account.robot_tokens.saturating_sub(1);
+        account.robot_tokens = account.robot_tokens.saturating_sub(weight(&token));
         write(view, key::account(token.owner.account()), &account);
         view.delete(key::robot_token(id));
         view.delete(row(id, &token));
