@@ -174,6 +174,20 @@ impl Actor {
         self.authorize(&if has_password { permission.with_proved_password() } else { permission })
     }
 
+    /// Like [`Self::require`], for a request about personal tokens alone. It needs no Allow if `owner` is the caller.
+    pub fn require_for_personal_tokens(
+        &self,
+        action: ActionName,
+        owner: Resource,
+    ) -> Result<(), AccessError> {
+        self.authorize(&self.permission(action.into(), owner)?.for_personal_tokens())
+    }
+
+    /// Like [`Self::require_for_personal_tokens`], but writes no audit entry.
+    pub fn may_for_personal_tokens(&self, action: ActionName, owner: Resource) -> Result<bool, AccessError> {
+        self.check(&self.permission(action.into(), owner)?.for_personal_tokens())
+    }
+
     /// Like [`Self::require`], but needs no Allow if `is_delegated`: the request concerns only repositories that the
     /// caller administers.
     pub fn require_unless_delegated(
@@ -316,6 +330,11 @@ impl Actor {
         resource: impl Into<Resource>,
     ) -> Result<bool, AccessError> {
         self.check(&self.permission(action.into(), resource.into())?)
+    }
+
+    /// Like [`Self::may`], for a user who would prove her password, as in [`Self::require_unless_own_login`].
+    pub fn may_with_password(&self, action: ActionName, resource: Resource) -> Result<bool, AccessError> {
+        self.check(&self.permission(action.into(), resource)?.with_proved_password())
     }
 
     /// Like [`Self::may`], for the cluster as a whole.

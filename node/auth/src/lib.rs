@@ -28,6 +28,7 @@ mod sign_in_token;
 mod test_state;
 pub mod throttle;
 pub mod token;
+pub mod token_uses;
 mod validity;
 mod visible;
 pub mod web_identity;
@@ -67,6 +68,7 @@ use password::Passwords;
 pub use secret::Secret;
 use throttle::Throttle;
 use token::Tokens;
+use token_uses::TokenUses;
 use web_identity::{AssumedRole, RoleRequest, WebIdentities, WebIdentityError};
 
 /// Longest `Authorization` header that is read, in bytes.
@@ -86,6 +88,7 @@ pub struct Authenticator {
     throttle: Throttle,
     /// Issues and verifies bearer tokens.
     pub tokens: Tokens,
+    pub token_uses: TokenUses,
     /// Checks provider tokens.
     pub web_identities: WebIdentities,
     /// File with the cluster key, with which operators can log in.
@@ -100,8 +103,17 @@ impl Authenticator {
         web_identities: WebIdentities,
         cluster_key_file: Option<PathBuf>,
     ) -> Arc<Self> {
-        let (passwords, throttle) = (Passwords::new(), Throttle::default());
-        Arc::new(Self { metadata, authority, passwords, throttle, tokens, web_identities, cluster_key_file })
+        let (passwords, throttle, token_uses) = (Passwords::new(), Throttle::default(), TokenUses::default());
+        Arc::new(Self {
+            metadata,
+            authority,
+            passwords,
+            throttle,
+            tokens,
+            token_uses,
+            web_identities,
+            cluster_key_file,
+        })
     }
 
     /// Returns the identity of a request with these headers from `client` to `registry`. Without `Authorization` it is
@@ -362,7 +374,11 @@ impl Authenticator {
         let view = self.metadata.read_local()?;
         let token = robot::token_with_secret(&view, &id, secret)?.ok_or(AuthError::Invalid)?;
         let identity = robot::identity(id, &token);
-        self.tokens.check_login(&view, &identity).map(|()| identity)
+        self.tokens.check_login(&view, &identity)?;
+        if let Some(personal) = &token.personal {
+            self.token_uses.add(id, personal.used_ms, self.tokens.clock.now_ms());
+        }
+        Ok(identity)
     }
 
     /// Returns the hash of a new password. `None`: too many passwords are being checked at the moment.

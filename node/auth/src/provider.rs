@@ -72,9 +72,9 @@ pub struct Provider {
 /// The provider through which a session began. The session ends with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProviderSession {
-    account: AccountId,
-    name: ProviderName,
-    generation: String,
+    pub account: AccountId,
+    pub name: ProviderName,
+    pub generation: String,
 }
 
 impl Provider {

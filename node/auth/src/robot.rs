@@ -14,7 +14,8 @@ use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::AccountId;
 
-use crate::identity::{AuthMethod, Identity, ROOT_USER};
+use crate::identity::{AuthMethod, Basis, Identity, ROOT_USER};
+use crate::provider::ProviderSession;
 use crate::secret::Secret;
 
 /// Prefix of the user names of robot tokens.
@@ -112,7 +113,8 @@ fn is_secret(password: &Secret, wanted: &[u8; 32]) -> bool {
     secret.is_some() && outputs.is_some_and(|(found, wanted)| found == wanted)
 }
 
-/// Returns the identity of a caller that has logged in with this token.
+/// Returns the identity of a caller that has logged in with this token. That of a personal token has the basis and the
+/// provider of the session that made it, and so ends when all such sessions do.
 pub fn identity(id: TokenId, token: &RobotTokenRecord) -> Identity {
     let (caller, arn) = match &token.team {
         Some(team) => {
@@ -122,7 +124,14 @@ pub fn identity(id: TokenId, token: &RobotTokenRecord) -> Identity {
         }
         None => (token.owner.clone().into(), arn(&token.owner, &token.name)),
     };
-    Identity { robot_arn: Some(arn), ..Identity::of(caller, AuthMethod::RobotToken(id)) }
+    let identity = Identity { robot_arn: Some(arn), ..Identity::of(caller, AuthMethod::RobotToken(id)) };
+    let Some(personal) = &token.personal else { return identity };
+    let provider = personal.provider.clone().map(|name| ProviderSession {
+        account: token.owner.account().clone(),
+        name,
+        generation: personal.provider_generation.clone(),
+    });
+    Identity { basis: Basis { index: Some(personal.login_index), ..Basis::NONE }, provider, ..identity }
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ pub async fn show(control: &Control, actor: &Actor, query: TeamQuery) -> Result<
         repositories.sort_by_key(|repository| std::cmp::Reverse(repository.figures.size_bytes));
         repositories.truncate(MAX_REPOSITORIES);
         Ok(TeamDetails {
-            expiring_robots: expiring_robots(&reader, &registry.account, &team.name)?,
+            expiring_robots: expiring_robots(control, &reader, &registry.account, &team.name)?,
             team,
             registry: registry.to_string(),
             totals,
@@ -189,6 +189,7 @@ fn repositories(
 
 /// Returns the tokens that `shoal status` warns about: the team's, and those of users that are limited to it.
 fn expiring_robots(
+    control: &Control,
     reader: &StateReader,
     account: &AccountId,
     team: &GrantPattern,
@@ -210,7 +211,7 @@ fn expiring_robots(
         let is_due = user::robot_end_ms(reader, &token)?
             .is_some_and(|end_ms| needs_warning(token.created_ms, end_ms, now_ms));
         if is_due && is_of_team(&token) {
-            found.push(robot_info(reader, id, token)?);
+            found.push(robot_info(control, reader, id, token)?);
         }
     }
     found.sort_by_key(|token| token.expires_ms);

@@ -14,6 +14,7 @@ use cluster_core::record::{ClusterRecord, UploadQueue};
 use control::access::key_exchange::KeyExchange;
 use control::access::providers::key_refresh::ProviderKeyRefresh;
 use control::access::providers::password_expiry::PasswordExpiryStart;
+use control::access::token_use_reporter::TokenUseReporter;
 use control::bucket::uploader::Uploader;
 use control::bucket::watch::BucketWatch;
 use control::caches::cool_down::CoolDownChecks;
@@ -245,6 +246,7 @@ impl Node {
         runner.start(JobScheduler::new(metadata.clone(), problems.clone()));
         runner.start(Membership::new(metadata.clone(), parts.secrets.clone()));
         runner.start(KeyExchange(parts.secrets.clone()));
+        runner.start(TokenUseReporter(control.clone()));
         runner.start(WebhookUrlEncryption { store: store.clone() });
         runner.start(ProviderKeyRefresh::new(control.clone()));
         runner.start(PasswordExpiryStart::new(control.clone()));

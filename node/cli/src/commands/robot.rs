@@ -21,7 +21,7 @@ use crate::yaml::to_yaml;
 pub enum Command {
     /// Create a token for a machine and print its `docker login` command; the password is not shown again
     Create(Box<CreateArgs>),
-    /// List your tokens and those of your teams, without their passwords
+    /// List your tokens, also the personal ones from the console, and those of your teams, without their passwords
     List {
         /// Also list those of other users that you may manage
         #[arg(long, conflicts_with = "of")]
@@ -181,6 +181,7 @@ fn show(token: &RobotToken, owner: &str, host: &str) -> String {
 
 pub(super) fn list(tokens: &[RobotTokenInfo], shows_users: bool) -> String {
     let shows_teams = tokens.iter().any(|token| token.team.is_some());
+    let shows_uses = tokens.iter().any(|token| token.is_personal);
     let row = |token: &RobotTokenInfo| {
         let ends = match token.expires_ms {
             None => "never".to_owned(),
@@ -191,11 +192,18 @@ pub(super) fn list(tokens: &[RobotTokenInfo], shows_users: bool) -> String {
             vec![token.id.clone(), token.name.clone(), format_time(token.created_ms), ends, rights(token)];
         row.extend(shows_users.then(|| token.user.clone().unwrap_or_else(|| "root".to_owned())));
         row.extend(shows_teams.then(|| or_dash(token.team.as_ref())));
+        row.extend(shows_uses.then(|| last_use(token)));
         row
     };
     let mut titles = vec!["ID", "NAME", "CREATED", "EXPIRES", "CAN"];
     titles.extend(shows_users.then_some("USER").into_iter().chain(shows_teams.then_some("TEAM")));
+    titles.extend(shows_uses.then_some("USED"));
     columns(&titles, tokens.iter().map(row))
+}
+
+/// Only personal tokens record their use.
+fn last_use(token: &RobotTokenInfo) -> String {
+    or_dash(token.is_personal.then(|| token.used_ms.map_or("never".to_owned(), format_time)))
 }
 
 fn rights(token: &RobotTokenInfo) -> String {

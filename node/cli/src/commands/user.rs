@@ -31,7 +31,7 @@ pub enum Command {
     List(AccountArgs),
     /// Show a user's groups and policies, and whether it has a password.
     Show(PrincipalArgs),
-    /// Change your password, or set or remove that of another user. Ends the user's sessions
+    /// Change your password, or set or remove that of another user. Ends the user's sessions and personal tokens
     Password {
         #[command(flatten)]
         password: PasswordArgs,
@@ -41,7 +41,7 @@ pub enum Command {
         #[command(flatten)]
         whose: UserArgs,
     },
-    /// End all sessions of a user: its tokens become invalid.
+    /// End all sessions of a user: its tokens become invalid, also personal ones. Its robots stay
     Logout(UserArgs),
     /// Make a user an administrator, who may do everything in the account
     Admin(AdminArgs),

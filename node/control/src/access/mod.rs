@@ -6,6 +6,7 @@ pub mod audit;
 pub mod delegation;
 pub mod iam;
 pub mod key_exchange;
+pub mod own_password;
 pub mod providers;
 pub mod resource_policies;
 pub mod secrets;
@@ -14,6 +15,7 @@ pub mod signature;
 mod stored_secrets;
 pub mod sts;
 mod temporary_credentials;
+pub mod token_use_reporter;
 
 use cluster_core::command::{Command, PrincipalCommand, Response};
 

@@ -6,6 +6,7 @@ pub(crate) mod adoption;
 mod entity;
 pub(crate) mod grant;
 mod key;
+pub mod personal_token;
 mod policy;
 mod robot;
 mod robot_owner;
@@ -32,6 +33,7 @@ use proto::policy::action::ActionName;
 use serde::Serialize;
 
 const PAGE_SIZE: usize = 1000;
+pub(super) const PASSWORD_ACTION: &str = "iam:UpdateLoginProfile";
 
 /// IAM request with its caller and account.
 struct IamRequest<'a> {

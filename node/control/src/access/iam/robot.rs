@@ -1,6 +1,6 @@
 //! Robot tokens, which are Docker credentials for machines.
 
-use auth::robot;
+use auth::{AuthError, robot};
 use cluster::StateReader;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::CreateRobotToken;
@@ -12,11 +12,13 @@ use proto::admin::iam::{RobotGrant, RobotToken, RobotTokenInfo, RobotTokens};
 use proto::grant::{Grant, GrantPattern};
 use proto::policy::action::ActionName;
 
-use super::robot_owner::{self, RobotOwner, is_delegated, is_own};
+use super::robot_owner::{self, RobotOwner, is_delegated};
 use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, named, respond};
+use crate::Control;
 use crate::random::random;
 
-const LIST_ACTION: &str = "shoal:ListRobotTokens";
+pub(super) const LIST_ACTION: &str = "shoal:ListRobotTokens";
+pub(super) const REVOKE_ACTION: &str = "shoal:RevokeRobotToken";
 /// Maximum lifetime of an expiring token in seconds: ten years.
 const MAX_TTL: u64 = 10 * 366 * 24 * 3600;
 
@@ -103,14 +105,14 @@ fn tokens_of(
 /// Lists the robot tokens without their passwords.
 pub(super) async fn list(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {
     let (owner, delegation, action) = (iam.owner(user)?, iam.delegation()?, named(LIST_ACTION)?);
-    delegation.require(action.clone(), owner.clone(), is_own(iam, &owner) && delegation.is_any())?;
+    robot_owner::require_for_some(iam, &delegation, action.clone(), &owner)?;
     let reader = iam.control.read().await?;
     iam.owner_exists(&reader, &owner)?;
     let [mut tokens, others] = tokens_of(iam, &reader, &owner, &action)?;
     tokens.extend(
         others.into_iter().filter(|(_, token)| user.is_none() && is_delegated(iam, &delegation, token)),
     );
-    respond_tokens(&reader, tokens)
+    respond_tokens(iam, &reader, tokens)
 }
 
 /// Lists the tokens of the account that the caller may list, or manages as a lead.
@@ -125,28 +127,33 @@ pub(super) async fn list_managed(iam: &IamRequest<'_>) -> IamResponse {
                 tokens.push((id, token));
             }
         }
-        respond_tokens(&reader, tokens)
+        respond_tokens(iam, &reader, tokens)
     })
 }
 
-fn respond_tokens(reader: &StateReader, tokens: Tokens) -> IamResponse {
-    let tokens = tokens.into_iter().map(|(id, token)| robot_info(reader, id, token));
+fn respond_tokens(iam: &IamRequest<'_>, reader: &StateReader, tokens: Tokens) -> IamResponse {
+    let tokens = tokens.into_iter().map(|(id, token)| robot_info(iam.control, reader, id, token));
     respond(&RobotTokens { tokens: tokens.collect::<Result<_>>()? })
 }
 
 pub(crate) fn robot_info(
+    control: &Control,
     reader: &StateReader,
     id: TokenId,
     token: RobotTokenRecord,
 ) -> Result<RobotTokenInfo> {
     let (end_ms, now_ms) = (user::robot_end_ms(reader, &token)?, state::log_time(reader)?);
+    let check_login = || control.node.authenticator.tokens.check_login(reader, &robot::identity(id, &token));
+    let has_ended = token.personal.is_some() && matches!(check_login(), Err(AuthError::NoLongerValid));
     Ok(RobotTokenInfo {
         id: robot::format_id(id),
         name: token.name,
         created_ms: token.created_ms,
         // The end of a disabled user's credentials is no time.
         expires_ms: end_ms.filter(|end_ms| *end_ms > 0).or(token.expires_ms),
-        is_expired: end_ms.is_some_and(|end_ms| end_ms < now_ms),
+        is_expired: has_ended || end_ms.is_some_and(|end_ms| end_ms < now_ms),
+        is_personal: token.personal.is_some(),
+        used_ms: token.personal.and_then(|personal| personal.used_ms),
         team: token.team,
         user: token.owner.user().map(ToString::to_string),
         policy: token.policy,
@@ -159,7 +166,7 @@ async fn find(
     user: Option<&str>,
     id_or_name: &str,
 ) -> Result<(TokenId, RobotTokenRecord)> {
-    let (owner, delegation, action) = (iam.owner(user)?, iam.delegation()?, named("shoal:RevokeRobotToken")?);
+    let (owner, delegation, action) = (iam.owner(user)?, iam.delegation()?, named(REVOKE_ACTION)?);
     let reader = iam.control.metadata.read().await?;
     let [own, mut others] = tokens_of(iam, &reader, &owner, &action)?;
     others.retain(|_| user.is_none());
@@ -169,7 +176,7 @@ async fn find(
     let found: [Tokens; 3] = [by_id, by_name(own), by_name(others)];
     let mut found = found.into_iter().find(|tokens| !tokens.is_empty()).unwrap_or_default();
     let Some((id, token)) = found.pop() else {
-        delegation.require(action, owner.clone(), delegation.is_any() && is_own(iam, &owner))?;
+        robot_owner::require_for_some(iam, &delegation, action, &owner)?;
         iam.owner_exists(&reader, &owner)?;
         return Err(Error::NotFound(
             "this user has no such robot token: see `shoal robot list`, or name the token's user with --of",
@@ -182,7 +189,11 @@ async fn find(
     } else {
         robot_owner::resource(iam, &token)
     };
-    delegation.require(action, resource, is_delegated)?;
+    if token.personal.is_some() {
+        iam.actor.require_for_personal_tokens(action, resource)?;
+    } else {
+        delegation.require(action, resource, is_delegated)?;
+    }
     if found.is_empty() {
         return Ok((id, token));
     }
@@ -207,6 +218,11 @@ pub(super) async fn transfer(
 ) -> IamResponse {
     const NO_GRANTS: &str = "this token is not limited by grants, but a team's robot must be: give it permissions with --pull, --push or --admin";
     let (id, token) = find(iam, user, id_or_name).await?;
+    if token.personal.is_some() {
+        return Err(Error::conflict(
+            "a personal token stays with its user: give the team a robot with `shoal robot create --team`",
+        ));
+    }
     if grants.is_empty() {
         let present = token.policy.as_deref().and_then(Grant::only_ones_in);
         let present = present.filter(|grants| grants.iter().all(|grant| grant.owner == iam.account));
@@ -226,5 +242,5 @@ pub(super) async fn transfer(
     let policy = policy(iam, None, grants)?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
     let changed = RobotTokenRecord { team: Some(team.clone()), policy: Some(policy.clone()), ..token };
     iam.control.change_principal(PrincipalCommand::TransferRobotToken { id, team, policy }).await?;
-    respond(&robot_info(&iam.control.metadata.read_local()?, id, changed)?)
+    respond(&robot_info(iam.control, &iam.control.metadata.read_local()?, id, changed)?)
 }

@@ -11,7 +11,7 @@ use super::administrator::is_administrator;
 use super::{Error, IamRequest, Result, named};
 use crate::access::delegation::Delegation;
 
-const CREATE_ACTION: &str = "shoal:CreateRobotToken";
+pub(super) const CREATE_ACTION: &str = "shoal:CreateRobotToken";
 /// A team's robot has permissions of its own, as a role has. So others than its leads need this action too.
 const GRANT_ACTION: &str = "iam:PutRolePolicy";
 
@@ -175,5 +175,22 @@ pub(super) fn manages(
     action: &ActionName,
     token: &RobotTokenRecord,
 ) -> Result<bool> {
+    if token.personal.is_some() && is_own(iam, &token.owner) {
+        return Ok(true);
+    }
     Ok(is_delegated(iam, delegation, token) || iam.actor.may(action.clone(), resource(iam, token))?)
+}
+
+/// Fails unless the caller may run `action` on some tokens of `owner`. She needs no Allow for her own personal tokens,
+/// and a lead for none of her own.
+pub(super) fn require_for_some(
+    iam: &IamRequest<'_>,
+    delegation: &Delegation<'_>,
+    action: ActionName,
+    owner: &Owner,
+) -> Result<()> {
+    if delegation.is_any() {
+        return delegation.require(action, owner.clone(), is_own(iam, owner));
+    }
+    Ok(iam.actor.require_for_personal_tokens(action, owner.clone().into())?)
 }

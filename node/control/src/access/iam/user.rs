@@ -9,7 +9,7 @@ use cluster_core::record::{Entity, EntityKind, Owner};
 use cluster_core::state::principal::person;
 use proto::oidc::ProviderName;
 
-use super::{Error, IamRequest, IamResponse};
+use super::{Error, IamRequest, IamResponse, PASSWORD_ACTION};
 use crate::access::{accounts, providers};
 
 /// Maximum length of the claim `sub` in bytes (OpenID Connect Core §2).
@@ -37,11 +37,10 @@ pub(super) async fn set_password(
     user: Option<&str>,
     password: Option<String>,
 ) -> IamResponse {
-    const ACTION: &str = "iam:UpdateLoginProfile";
     let Some(password) = password else {
-        return set_login(iam, iam.authorize_owner(ACTION, user)?, PasswordChange::Remove).await;
+        return set_login(iam, iam.authorize_owner(PASSWORD_ACTION, user)?, PasswordChange::Remove).await;
     };
-    let (owner, action) = (iam.owner(user)?, ACTION.parse().map_err(Error::invalid)?);
+    let (owner, action) = (iam.owner(user)?, PASSWORD_ACTION.parse().map_err(Error::invalid)?);
     iam.actor.require_unless_own_login(action, owner.clone().into())?;
     let hash = accounts::hash_password(iam.control, password).await?;
     set_login(iam, owner, PasswordChange::Set(hash)).await
