@@ -54,6 +54,22 @@ pub fn sign_in_token(client: &Client, cookie: &str) -> String {
     issued["access_token"].as_str().expect("a token").to_owned()
 }
 
+/// Makes a personal token that lasts 30 days for the user of a session. Returns its user name and password.
+pub fn personal_token(client: &Client, cookie: &str, name: &str) -> (String, String) {
+    let fields = [("name", name), ("days", "30"), ("token", &form_token_at(client, cookie))];
+    let page = submit(client, "/access/new-token", cookie, &fields).assert_status(200).text();
+    let user = copied_command(&page, "docker login").split('\'').nth(1).expect("a quoted user").to_owned();
+    let password = page.split(r#"<code tabindex="0">"#).nth(2).and_then(|rest| rest.split('<').next());
+    (user, password.expect("a password").to_owned())
+}
+
+/// Returns the addresses of all links in a page.
+pub fn links(page: &str) -> Vec<String> {
+    let addresses = page.split(r#"href="/"#).skip(1).filter_map(|rest| rest.split('"').next());
+    let addresses = addresses.filter(|address| !address.starts_with("assets/"));
+    addresses.map(|address| format!("/{}", address.replace("&#38;", "&"))).collect()
+}
+
 /// Returns the text of some HTML, with a space in place of each block's tags.
 pub fn plain_text(html: &str) -> String {
     let pieces = html.split('<').map(|piece| match piece.split_once('>') {

@@ -14,6 +14,8 @@ pub struct RegistryAddress {
 
 /// Commands and the docker setting for a first push, for `first_push.html`.
 pub(crate) struct FirstPush {
+    /// Address of the page that makes a token, for a user who has no password for docker.
+    pub(crate) token_page: Option<String>,
     pub(crate) commands: Vec<String>,
     /// `false`: the commands only log in.
     pub(crate) has_push: bool,
@@ -36,13 +38,15 @@ impl RegistryAddress {
         format!("docker login {} --username {}", quote(&self.host), quote(user))
     }
 
-    /// Returns the command with which the signed-in user logs docker in.
+    /// Returns the command with which the signed-in user logs docker in with her password, if she used one.
     pub(crate) fn own_login(&self, frame: &Frame) -> Option<String> {
-        if frame.is_of_provider {
-            let scheme = if self.is_https { "https" } else { "http" };
-            return Some(format!("shoal login {}", quote(&format!("{scheme}://{}", self.host))));
-        }
-        frame.user.as_deref().map(|user| self.login(user))
+        frame.user.as_deref().filter(|_| !frame.is_of_provider).map(|user| self.login(user))
+    }
+
+    /// Returns the command that logs docker in through the browser.
+    pub(crate) fn browser_login(&self) -> String {
+        let scheme = if self.is_https { "https" } else { "http" };
+        format!("shoal login {}", quote(&format!("{scheme}://{}", self.host)))
     }
 
     /// Returns the commands that push a local image.
@@ -56,6 +60,7 @@ impl RegistryAddress {
         let push = frame.example_repository.iter().flat_map(|name| self.push(&format!("{name}:v1")));
         let commands = self.own_login(frame).into_iter().chain(push).collect();
         FirstPush {
+            token_page: frame.is_of_provider.then(|| frame.page("/access")),
             commands,
             has_push: frame.example_repository.is_some(),
             docker_setting: self.docker_setting(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
-use tests::console::{sign_in_at, sign_in_token, submit};
+use tests::console::{personal_token, sign_in_at, sign_in_token, submit};
 use tests::http::Client;
 use tests::issuer::{Issuer, allow_loopback, create_role, last_cookie};
 use tests::principal::{DEFAULT_ACCOUNT, allow, command_output, create_user, put_policy};
@@ -36,16 +36,26 @@ enum Login {
     TeamRobot,
     ProviderSession,
     SignInToken,
+    /// A personal token that was made in a session with a password.
+    PasswordPersonalToken,
+    ProviderPersonalToken,
     /// The token that a platform gives its job, as the password of a role.
     ProviderToken,
 }
 
-const OF_PASSWORD: &[Login] = &[Password, RefreshToken, BearerToken, ConsoleSession];
+const OF_PASSWORD: &[Login] = &[Password, RefreshToken, BearerToken, ConsoleSession, PasswordPersonalToken];
 const OF_KEY: &[Login] = &[AccessKey, TemporaryCredentials, AuthorizationToken, DownloadAddress];
-const OF_SIGN_IN: &[Login] = &[ProviderSession, SignInToken];
+const OF_SIGN_IN: &[Login] = &[ProviderSession, SignInToken, ProviderPersonalToken];
 /// Logins that were issued for the password or the key.
-const ISSUED: &[Login] =
-    &[RefreshToken, BearerToken, ConsoleSession, TemporaryCredentials, AuthorizationToken, DownloadAddress];
+const ISSUED: &[Login] = &[
+    RefreshToken,
+    BearerToken,
+    ConsoleSession,
+    PasswordPersonalToken,
+    TemporaryCredentials,
+    AuthorizationToken,
+    DownloadAddress,
+];
 const ALL: [&[Login]; 4] = [OF_PASSWORD, OF_KEY, OF_SIGN_IN, &[OwnRobot, TeamRobot, ProviderToken]];
 
 /// Commands, and the logins that each ends. Each has a user of its own, whose name is also that of her role.
@@ -124,6 +134,11 @@ impl Person {
         ));
         let secret = format!("the password of {name}");
         let refresh = node.anonymous().log_in_by_form(&name, &secret, "&access_type=offline").json();
+        let session = sign_in_at(&node.anonymous(), &name, &secret);
+        let personal = |login: Login, cookie: &str| {
+            let (user, password) = personal_token(&node.anonymous(), cookie, &format!("{login:?}"));
+            (login, user, password)
+        };
         Self {
             key_id: text(&stored_key["id"]),
             basic: vec![
@@ -131,13 +146,15 @@ impl Person {
                 (OwnRobot, text(&own["user"]), text(&own["password"])),
                 (TeamRobot, text(&of_team["user"]), text(&of_team["password"])),
                 (SignInToken, name.clone(), sign_in_token(&node.anonymous(), &signed_in)),
+                personal(PasswordPersonalToken, &session),
+                personal(ProviderPersonalToken, &signed_in),
                 (ProviderToken, format!("role/{name}"), issuer.sign(&json!({}))),
                 (Password, name.clone(), secret.clone()),
             ],
             tokens: vec![
                 (RefreshToken, text(&refresh["refresh_token"])),
                 (BearerToken, password.token(&["repository:team/app:pull"])),
-                (ConsoleSession, sign_in_at(&node.anonymous(), &name, &secret)),
+                (ConsoleSession, session),
                 (ProviderSession, signed_in),
                 (DownloadAddress, url.split_once(host).expect("an address of the node").1.to_owned()),
             ],
@@ -288,6 +305,12 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
     for node in [&cut_off, &too_old, &removed, &removed_edge] {
         assert_answers(node, Contact::Linked, &untouched[ENDS.len() - 1..], &image, now);
     }
+    // No other node has seen the tokens of the first person, so the edge must report their use.
+    assert_answers(&edge, Contact::Linked, &untouched[..1], &image, now);
+    wait_for("the uses of personal tokens", CLUSTER_TIMEOUT, || {
+        let list = shoal(&full, &format!("robot list --of {} -o json", people[0].name));
+        if list.matches("used_ms").count() == 2 { Ok(()) } else { Err(list) }
+    });
     cut_off.stop();
     too_old.stop();
 

@@ -1,6 +1,6 @@
 //! Tests what other sites, users without rights and ended sessions can do: nothing.
 
-use tests::console::{form, submit};
+use tests::console::{form, links, submit};
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::registry::unique_repository;
 
@@ -73,7 +73,8 @@ fn changes_need_the_hidden_field_of_the_session() {
     let cookie = sign_in(node().user(), node().password());
     let (client, name) = (node().anonymous(), unique_repository("form"));
     let fields = [("name", name.as_str())];
-    for path in ["/new-repository", "/settings/robots", "/authorize"] {
+    for path in ["/new-repository", "/settings/robots", "/authorize", "/access/new-token", "/access/password"]
+    {
         submit(&client, path, &cookie, &fields).assert_status(400);
         submit(&client, path, "", &fields).assert_status(303);
     }
@@ -156,13 +157,6 @@ fn every_response_keeps_other_sites_out() {
         assert_eq!(response.header("cache-control"), Some("no-store"), "{path}");
         assert_eq!(response.header("x-content-type-options"), Some("nosniff"), "{path}");
     }
-}
-
-/// Returns the addresses of all links in a page of the console.
-fn links(page: &str) -> Vec<String> {
-    let addresses = page.split(r#"href="/"#).skip(1).filter_map(|rest| rest.split('"').next());
-    let addresses = addresses.filter(|address| !address.starts_with("assets/"));
-    addresses.map(|address| format!("/{}", address.replace("&#38;", "&"))).collect()
 }
 
 #[test]

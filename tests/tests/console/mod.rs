@@ -6,6 +6,8 @@ mod deletions;
 mod guards;
 mod image_lists;
 mod pages;
+mod password;
+mod personal_tokens;
 mod providers;
 mod sessions;
 pub(crate) mod settings;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tests::cluster::CLUSTER_TIMEOUT;
-use tests::console::{form_token_at, sign_in_at, sign_in_token, submit};
+use tests::console::{form_token_at, personal_token, sign_in_at, sign_in_token, submit};
 use tests::http::Client;
 use tests::issuer::{BegunSignIn, Issuer, allow_loopback, changed, last_cookie, now_s};
 use tests::wait::wait_for;
@@ -196,4 +196,31 @@ fn a_sign_in_a_session_and_a_robot_each_end_at_their_time() {
     assert_says(&begun.finish(&node.anonymous(), "corp", &code), 400, "more than 10 minutes");
     assert_eq!(statuses_at("+13h"), [401, 200]);
     assert_eq!(statuses_at("+91d"), [401, 401]);
+}
+
+#[test]
+fn a_person_gets_a_token_for_docker_that_ends_with_her_provider() {
+    let (node, issuer) = setup();
+    let browser = node.anonymous();
+    let cookie = last_cookie(&issuer.sign_in(&browser, "corp", &person("1", "alice", "dev")));
+    let page = |path: &str| browser.get(path).header("cookie", &cookie).send();
+    assert_says(&page("/"), 200, r#"<a href="/access">Create a token</a>"#);
+    assert!(!page("/access").text().contains("/access/password"), "she has no password");
+    page("/access/password").assert_status(303);
+    let fields =
+        [("present", "a"), ("new", "b"), ("repeated", "b"), ("token", &form_token_at(&browser, &cookie))];
+    assert_says(&submit(&browser, "/access/password", &cookie, &fields), 409, "at your identity provider");
+
+    let (user, password) = personal_token(&browser, &cookie, "laptop");
+    let docker = Client::basic(node.host(), &user, &password);
+    assert!(may_push(&docker, "dev") && !may_push(&docker, "ops"));
+    issuer.sign_in(&browser, "corp", &person("1", "alice", "ops"));
+    assert!(may_push(&docker, "ops") && !may_push(&docker, "dev"));
+    let bearer = Client::bearer(node.host(), &docker.token(&["repository:ops/app:pull,push"]));
+    assert!(may_push(&bearer, "ops"));
+    shoal(&node, "provider delete corp --yes");
+    for client in [docker, bearer] {
+        client.get("/v2/").send().assert_status(401);
+    }
+    assert!(shoal(&node, "robot list --of alice").contains("expired"));
 }

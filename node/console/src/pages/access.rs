@@ -1,7 +1,8 @@
-//! Page with the name and the permissions of the user.
+//! Page with the name, the logins and the permissions of the user.
 
 use askama::Template;
 
+use super::personal_tokens::{TokenFacts, TokenSection};
 use super::settings::Topic;
 use crate::commands::RegistryAddress;
 use crate::frame::Frame;
@@ -23,7 +24,13 @@ pub struct AccessPage {
     caller: String,
     /// End of the session.
     time: DisplayTime,
-    login: String,
+    /// Result of the form that was just sent.
+    done: Option<&'static str>,
+    tokens: TokenSection,
+    /// Text and command of the way to log docker in without a token.
+    login: (&'static str, String),
+    /// Address of the form that changes the password. `None`: the user has none, or may not change it.
+    password: Option<String>,
     actions: Vec<ActionOption>,
     repository: String,
     result: Option<CheckResult>,
@@ -38,8 +45,38 @@ pub struct AccessFacts<'a> {
     pub session_ends_ms: u64,
     pub check: Option<&'a AccessCheck>,
     pub has_robots: bool,
+    pub tokens: TokenFacts<'a>,
+    pub can_change_password: bool,
+    pub done: Option<AccessChange>,
     pub address: &'a RegistryAddress,
     pub now_ms: u64,
+}
+
+/// A change after which the browser returns to the page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessChange {
+    TokenRevoked,
+    PasswordChanged,
+}
+
+impl AccessChange {
+    /// Reads the parameter `done`.
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::TokenRevoked, Self::PasswordChanged].into_iter().find(|change| change.texts().0 == name)
+    }
+
+    pub fn done_address(self, frame: &Frame) -> String {
+        frame.link("/access", &[("done", self.texts().0)])
+    }
+
+    fn texts(self) -> (&'static str, &'static str) {
+        match self {
+            Self::TokenRevoked => ("revoke", "The token is revoked."),
+            Self::PasswordChanged => {
+                ("password", "Your password is changed. Your other sessions and your tokens have ended.")
+            }
+        }
+    }
 }
 
 /// Whether the user may do an action in a repository.
@@ -76,7 +113,13 @@ impl AccessPage {
         Self {
             caller: shorten(facts.caller),
             time: DisplayTime::new(facts.session_ends_ms, facts.now_ms),
-            login: facts.address.own_login(&frame).unwrap_or_default(),
+            done: facts.done.map(|change| change.texts().1),
+            tokens: TokenSection::new(&frame, &facts.tokens, facts.now_ms),
+            login: match facts.address.own_login(&frame) {
+                Some(command) => ("Your password works too:", command),
+                None => ("If you have the shoal command, you need no token:", facts.address.browser_login()),
+            },
+            password: facts.can_change_password.then(|| frame.page(super::password::PASSWORD_PATH)),
             actions: CHECKED_ACTIONS.into_iter().map(option).collect(),
             repository: facts.check.map(|check| check.repository.clone()).unwrap_or_default(),
             result: facts.check.map(check_result),

@@ -6,6 +6,9 @@ fn page(check: Option<&AccessCheck>, has_robots: bool) -> String {
         session_ends_ms: 0,
         check,
         has_robots,
+        tokens: TokenFacts::default(),
+        can_change_password: false,
+        done: None,
         address: &RegistryAddress::new("https://registry.example"),
         now_ms: 0,
     };

@@ -1,12 +1,16 @@
-//! `/access`: name and permissions of the user.
+//! `/access`: name, logins and permissions of the user.
 
 use ::console::frame::Section;
 use ::console::pages::settings::Topic;
-use ::console::pages::{AccessCheck, AccessFacts, AccessPage, CHECKED_ACTIONS};
+use ::console::pages::{
+    AccessChange, AccessCheck, AccessFacts, AccessPage, CHECKED_ACTIONS, RefusedToken, TokenFacts,
+};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Resource;
+use control::access::iam::personal_token;
+use control::access::own_password;
 use control::{Error, Result};
 use proto::name::RepositoryName;
 
@@ -14,19 +18,33 @@ use super::reply;
 use super::request::PageRequest;
 
 /// `GET /access`.
-pub(super) fn show(request: &PageRequest) -> Result<Response> {
-    let page = AccessPage::new(
+pub(super) async fn show(request: &PageRequest) -> Result<Response> {
+    Ok(reply::html(StatusCode::OK, render(&page(request, None).await?)))
+}
+
+pub(super) async fn page(request: &PageRequest, refused: Option<RefusedToken<'_>>) -> Result<AccessPage> {
+    let (control, actor) = (request.control(), &request.actor);
+    let (tokens, rights) =
+        (personal_token::list(control, actor).await?, personal_token::rights(control, actor)?);
+    Ok(AccessPage::new(
         request.frame(Section::Access),
         &AccessFacts {
             caller: &request.actor.caller().to_string(),
             session_ends_ms: request.session.details.ends_ms,
             check: check_access(request)?.as_ref(),
             has_robots: request.may_open(Topic::Robots)?,
+            tokens: TokenFacts {
+                tokens: &tokens,
+                may_create: rights.may_create,
+                may_revoke: rights.may_revoke,
+                refused,
+            },
+            can_change_password: own_password::can_change(control, actor)?,
+            done: AccessChange::parse(request.query.get("done")),
             address: &request.address,
             now_ms: request.now_ms(),
         },
-    );
-    Ok(reply::html(StatusCode::OK, render(&page)))
+    ))
 }
 
 /// Checks whether the user may run the query's `action` on its `repository`. `None`: one of the two is missing, or the

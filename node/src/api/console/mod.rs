@@ -24,6 +24,8 @@ mod new_repository;
 mod nodes;
 mod operation;
 mod overview;
+mod password;
+mod personal_tokens;
 mod provider_sign_in;
 mod reply;
 mod report_cache;
@@ -77,6 +79,7 @@ pub(crate) fn router(state: Arc<ConsoleState>) -> Router {
         .route("/usage", get(show))
         .route("/findings", get(show))
         .route("/access", get(show).post(submission::submit))
+        .route("/access/{form}", get(show).post(submission::submit))
         .route("/settings", get(show))
         .route("/settings/{topic}", get(show).post(submission::submit))
         .route("/authorize", get(show).post(submission::submit))
@@ -142,7 +145,9 @@ async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
         Route::Events => events::show(request).await,
         Route::Usage => usage::show(request).await,
         Route::ImageSearch => image_search::show(request).await,
-        Route::Access => access::show(request),
+        Route::Access | Route::NewToken => access::show(request).await,
+        Route::RevokeToken => personal_tokens::confirm_revocation(request).await,
+        Route::Password => password::show(request),
         Route::Settings => Ok(settings::open_first(request)),
         Route::Topic(topic) => settings::list(request, *topic).await,
         Route::TopicChange(topic, form) => settings::show_form(request, *topic, form).await,

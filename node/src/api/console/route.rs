@@ -3,7 +3,9 @@
 
 use ::console::frame::Frame;
 use ::console::pages::settings::{Form, Topic};
-use ::console::pages::{COMPARE_IMAGES, ChangeKind, DELETE_IMAGES, Operation};
+use ::console::pages::{
+    COMPARE_IMAGES, ChangeKind, DELETE_IMAGES, NEW_TOKEN_PATH, Operation, PASSWORD_PATH, REVOKE_TOKEN_PATH,
+};
 use cluster_core::record::Job;
 use percent_encoding::percent_decode_str;
 use proto::grant::GrantPattern;
@@ -45,6 +47,9 @@ pub(super) enum Route {
     Usage,
     ImageSearch,
     Access,
+    NewToken,
+    RevokeToken,
+    Password,
     Settings,
     Topic(Topic),
     TopicChange(Topic, &'static Form),
@@ -69,6 +74,9 @@ impl Route {
             "/usage" => Some(Self::Usage),
             "/findings" => Some(Self::ImageSearch),
             "/access" => Some(Self::Access),
+            NEW_TOKEN_PATH => Some(Self::NewToken),
+            REVOKE_TOKEN_PATH => Some(Self::RevokeToken),
+            PASSWORD_PATH => Some(Self::Password),
             "/settings" | "/settings/" => Some(Self::Settings),
             "/authorize" => Some(Self::Authorize),
             "/new-repository" => Some(Self::NewRepository),

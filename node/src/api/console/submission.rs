@@ -14,7 +14,10 @@ use super::form::Parameters;
 use super::request::{ConsoleState, PageRequest, Visitor};
 use super::route::Route;
 use super::sign_in::{self, MAX_FORM};
-use super::{authorize, image_changes, image_deletions, jobs, new_repository, nodes, reply, settings};
+use super::{
+    authorize, image_changes, image_deletions, jobs, new_repository, nodes, password, personal_tokens, reply,
+    settings,
+};
 
 /// Makes the change for a signed-in user, if a page of the same session sent the form.
 pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Request) -> Response {
@@ -73,6 +76,9 @@ async fn change(request: &PageRequest, route: &Route, form: &Parameters) -> Resu
         Route::JobChange(job, operation) => jobs::change(request, job, *operation).await,
         Route::DeleteImages(name) => image_deletions::delete(request, name, form).await,
         Route::TopicChange(topic, change) => settings::submit(request, *topic, change, form).await,
+        Route::NewToken => personal_tokens::create(request, form).await,
+        Route::RevokeToken => personal_tokens::revoke(request, form).await,
+        Route::Password => password::change(request, form).await,
         Route::Authorize => authorize::answer(request, form),
         Route::SignOut => sign_in::sign_out(request).await,
         _ => Err(Error::NotFound("there is no such change")),

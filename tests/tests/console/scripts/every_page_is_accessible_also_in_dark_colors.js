@@ -31,5 +31,6 @@ module.exports = async (page, facts) => {
   await checkPage(page, facts, "usage", "/usage");
   await checkPage(page, facts, "image-search", "/findings?package=openssl");
   await checkPage(page, facts, "access", `/access?action=ecr:PutImage&repository=${facts.repository}`);
+  await checkPage(page, facts, "password", "/access/password");
   await checkPage(page, facts, "not-found", "/repositories/Not-A-Name");
 };

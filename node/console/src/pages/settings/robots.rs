@@ -87,7 +87,10 @@ pub fn listing(tokens: &[RobotTokenInfo], now_ms: u64) -> Listing {
             (token.team.is_none() && has_only_grants).then(|| action("Give to team", "transfer", &values));
         Row {
             cells: vec![
-                Cell::marked(&token.name, &[(token.is_expired, "bad", "expired")]),
+                Cell::marked(
+                    &token.name,
+                    &[(token.is_personal, "", "personal"), (token.is_expired, "bad", "expired")],
+                ),
                 Cell::lines(permissions(token)),
                 Cell::text(owner),
                 Cell::time(token.created_ms, now_ms),
