@@ -1,19 +1,22 @@
-//! Chromium signs in through Keycloak and through oidc-provider, at a cluster behind a load balancer.
+//! Chromium signs in through Keycloak and through oidc-provider, at a cluster behind a load balancer. A developer
+//! goes on from there to docker.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tests::balancer::LoadBalancer;
 use tests::cluster::{Cluster, free_port, run_shoal};
+use tests::docker::Docker;
 use tests::issuer::allow_loopback;
 use tests::namespace::Namespace;
 use tests::principal::{DEFAULT_ACCOUNT, command_output, write_file};
 use tests::process::Daemon;
-use tests::sandbox::built_clients;
+use tests::sandbox::{Sandbox, built_clients};
 use tests::server::{client_binary, workspace};
 use tests::tls::{AUTHORITY, CERTIFICATE, KEY, make_certificates};
 use tests::wait::wait_for;
@@ -73,8 +76,15 @@ fn start_oidc_provider(folder: &Path, redirect_uri: &str) -> (Provider, String) 
     )
 }
 
+/// Returns the folder and the environment in which a script runs the clients of a sandbox.
+fn shell_of(sandbox: &Sandbox) -> Value {
+    let command = sandbox.command("sh");
+    let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_str()?, value?.to_str()?)));
+    json!({"cwd": command.get_current_dir(), "env": variables.collect::<BTreeMap<_, _>>()})
+}
+
 #[test]
-#[ignore = "needs root, Chromium and Keycloak: tests/run"]
+#[ignore = "needs root, Chromium, docker and Keycloak: tests/run"]
 fn chromium_signs_in_through_two_providers_while_each_request_goes_to_another_node() {
     let (_namespace, folder) = (Namespace::enter(), tempfile::tempdir().expect("a folder"));
     make_certificates(folder.path());
@@ -82,12 +92,14 @@ fn chromium_signs_in_through_two_providers_while_each_request_goes_to_another_no
     let cluster = Cluster::start_with(3, |_, options| allow_loopback(options));
     let (node, balancer) = (&cluster.nodes[0], LoadBalancer::start(&cluster.nodes));
     let url = format!("http://{}", balancer.host());
+    let sandbox = Sandbox::through(node, balancer.host());
+    let _docker = Docker::start(&sandbox);
     let other = start_oidc_provider(folder.path(), &format!("{url}/sign-in/other/callback"));
     let secret = write_file(node, "secret", "secret+of/the:client\n");
     let authority = folder.path().join(AUTHORITY).display().to_string();
     let shoal = |arguments: &[&str]| command_output(node, DEFAULT_ACCOUNT, arguments);
     shoal(&["group", "create", "dev"]);
-    shoal(&["grant", "group/dev", "pull", "team/*"]);
+    shoal(&["grant", "group/dev", "push", "team/*"]);
     node.root().push_image("team/app", "v1");
     for (name, (Provider(daemon), issuer)) in [("keycloak", &keycloak), ("other", &other)] {
         let command = ["provider", "create", name, "--issuer", issuer, "--issuer-ca-file", &authority];
@@ -110,6 +122,7 @@ fn chromium_signs_in_through_two_providers_while_each_request_goes_to_another_no
     run_in_browser(json!({
         "scripts": "provider_scripts", "urls": [url], "visitsProviders": true,
         "client": client_binary(), "home": folder.path(),
+        "shell": shell_of(&sandbox), "user": node.user(), "password": node.password(),
     }));
     let users = shoal(&["user", "list"]);
     assert!(users.contains("keycloak/carol") && users.contains("other/dave"), "{users}");
