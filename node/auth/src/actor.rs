@@ -12,6 +12,7 @@ use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::Page;
 use cluster_core::state::repository::NameSearch;
+use http::Method;
 use proto::admin::setting::Difference;
 use proto::digest::Digest;
 use proto::ecr::{OperationName, Service};
@@ -91,6 +92,9 @@ pub struct Actor {
     client: ClientInfo,
     /// What the request is about, for the audit log.
     target: Option<String>,
+    /// Whether the request changes nothing, so that only its denials go to the audit log. The action does not always
+    /// tell: `shoal:ManageCluster` is also needed to list jobs.
+    only_reads: bool,
     /// Service whose operations [`PolicyAction::Ecr`] names.
     service: Service,
     /// Condition keys from the input of the request, such as its resource tags.
@@ -107,7 +111,22 @@ impl Actor {
         metadata: Metadata,
     ) -> Self {
         let (target, service, context) = (None, Service::Ecr, Context::default());
-        Self { identity, client, target, service, context, authorizer, metadata }
+        Self { identity, client, target, only_reads: false, service, context, authorizer, metadata }
+    }
+
+    /// Names the request to the admin API or the console in the audit log. Its method says whether it only reads.
+    pub fn with_request(self, method: &Method, path: &str) -> Self {
+        Self { target: Some(format!("{method} {path}")), only_reads: method.is_safe(), ..self }
+    }
+
+    /// Returns this actor for an operation that only reads, although its request has a body.
+    pub fn for_reading(&self) -> Self {
+        Self { only_reads: true, ..self.clone() }
+    }
+
+    /// Returns this actor for a read that the audit log must have, because it takes the cluster's own data out.
+    pub fn for_download(&self) -> Self {
+        Self { only_reads: false, ..self.clone() }
     }
 
     /// Sets the detail of this actor's entries in the audit log, such as the method and path of its request.
@@ -387,6 +406,9 @@ impl Actor {
     }
 
     fn authorize(&self, permission: &Permission) -> Result<(), AccessError> {
+        if self.only_reads && permission.is_write() && self.check(permission)? {
+            return Ok(());
+        }
         let Self { identity, client, authorizer, .. } = self;
         let reader = self.metadata.read_local()?;
         match authorizer.authorize(&reader, identity, *client, permission).map_err(ReadError::from)? {

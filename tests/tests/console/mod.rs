@@ -1,5 +1,6 @@
 //! Tests the web console: its sessions and guards with plain requests, and its pages with Chromium.
 
+mod audit;
 mod cluster;
 mod commands;
 mod deletions;

@@ -24,7 +24,7 @@ const CHUNK_SIZE: usize = 1 << 20;
 /// Returns everything that was acknowledged before the call, as of one log entry.
 #[boxed]
 pub async fn state(control: &Control, actor: &Actor) -> Result<BoxStream<'static, io::Result<Bytes>>> {
-    actor.require_on_cluster(Action::ManageCluster)?;
+    actor.for_download().require_on_cluster(Action::ManageCluster)?;
     let reader = control.metadata.read().await?;
     let node = state::node::node(&reader, control.this_node())?;
     if node.is_some_and(|node| !node.repositories.is_empty()) {
@@ -57,7 +57,7 @@ pub struct BlobContent {
 /// Returns the content of one blob, from this node or from others.
 #[boxed]
 pub async fn blob(control: &Control, actor: &Actor, digest: &str) -> Result<BlobContent> {
-    actor.require_on_cluster(Action::ManageCluster)?;
+    actor.for_download().require_on_cluster(Action::ManageCluster)?;
     let digest: Digest = digest.parse().map_err(|_| Error::invalid("this is not a digest"))?;
     let record = state::blob::blob(&control.metadata.read_local()?, &digest)?;
     let record = record.ok_or(Error::NotFound("there is no such blob"))?;

@@ -25,7 +25,7 @@ pub enum Report {
 }
 
 pub fn report(control: &Control, actor: &Actor, query: SupportQuery) -> Result<Report> {
-    actor.require_on_cluster(Action::ManageCluster)?;
+    actor.for_download().require_on_cluster(Action::ManageCluster)?;
     let node = match query.node {
         Some(text) => find_node(&control.metadata.read_local()?, &text)?,
         None => control.this_node(),

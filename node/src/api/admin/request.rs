@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Uri};
+use axum::http::{HeaderMap, Method, Uri};
 use cluster_core::access::Caller;
 use control::audit_trail::Trail;
 use control::certificates::OwnCertificate;
@@ -71,8 +71,7 @@ pub(super) struct AdminRequest {
     pub(super) connection: RequestContext,
     pub(super) headers: HeaderMap,
     uri: Uri,
-    /// Method and path, for the audit log.
-    target: String,
+    method: Method,
 }
 
 /// Document in the body of a request.
@@ -92,7 +91,7 @@ impl FromRequestParts<Arc<AdminState>> for AdminRequest {
             connection: connection.ok_or(Error::Unavailable("no connection"))?,
             headers: parts.headers.clone(),
             uri: parts.uri.clone(),
-            target: format!("{} {}", parts.method, parts.uri.path()),
+            method: parts.method.clone(),
         })
     }
 }
@@ -123,7 +122,7 @@ impl AdminRequest {
         match authenticator.authenticate(&self.headers, client, control.default_registry()).await {
             Ok(identity) if logins.accept(&identity) => {
                 record_user(&identity.name());
-                Ok(control.actor(identity, client).with_target(Some(self.target.clone())))
+                Ok(control.actor(identity, client).with_request(&self.method, self.uri.path()))
             }
             Ok(identity) if is_machine(&identity) => {
                 let token = if identity.auth_method == AuthMethod::SignIn {

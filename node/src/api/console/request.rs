@@ -9,8 +9,8 @@ use ::console::pages::settings::Topic;
 use ::console::text::DisplayTime;
 use auth::actor::{Actor, PolicyAction};
 use axum::body::Body;
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use cluster_core::access::{Action, Resource};
 use cluster_core::key::RepositoryId;
@@ -85,8 +85,8 @@ pub(super) struct Visitor {
     pub(super) cookie: Cookie,
     /// Host in the address of the page.
     host: String,
-    /// Method and path, for the audit log.
-    target: String,
+    method: Method,
+    path: String,
 }
 
 impl Visitor {
@@ -102,8 +102,8 @@ impl Visitor {
         let origin = RequestOrigin { host: &host, tls: is_https };
         let address = RegistryAddress::new(&state.hosts.url_of(&registry, default, origin));
         let cookie = Cookie::new(state.control.node().cluster_id, is_https);
-        let target = format!("{} {}", parts.method, parts.uri.path());
-        Some(Self { state, connection, query, registry, address, cookie, host, target })
+        let (method, path) = (parts.method.clone(), parts.uri.path().to_owned());
+        Some(Self { state, connection, query, registry, address, cookie, host, method, path })
     }
 
     pub(super) fn now_ms(&self) -> u64 {
@@ -125,7 +125,7 @@ impl Visitor {
         let Some(details) = sessions::find(control, &token).await? else { return Ok(None) };
         record_user(&details.identity.caller);
         let actor = control.actor(details.identity.clone(), (&self.connection).into());
-        let actor = actor.with_target(Some(self.target.clone()));
+        let actor = actor.with_request(&self.method, &self.path);
         let notice = if control.is_cut_off().await { Some(self.age_notice()?) } else { None };
         Ok(Some(PageRequest { visitor: self, session: Session { token, details }, actor, notice }))
     }

@@ -30,7 +30,7 @@ pub(super) async fn simulate(
         iam.check_permission("iam:SimulatePrincipalPolicy", Resource::Account(iam.account.clone()))?;
     } else {
         // The response shows policies of several accounts.
-        iam.actor.require_on_cluster(Action::ManageCluster)?;
+        iam.actor.for_reading().require_on_cluster(Action::ManageCluster)?;
     }
     let context = parse_context(iam.control.node.authorizer.time_conditions(), context)?;
     let reader = iam.control.metadata.read().await?;
