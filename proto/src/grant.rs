@@ -1,4 +1,4 @@
-//! Converts rights on repositories (`pull`, `push`, `admin`) to statements of IAM policies, and finds them there again.
+//! Converts rights on repositories (`pull`, `push`, `delete`, `admin`) to statements of IAM policies, and finds them there again.
 //!
 //! People may also edit these policies by hand, so only statements of exactly the form that [`Grant::add_to`] writes
 //! are changed.
@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::identity::AccountId;
 use crate::policy::action::ActionName;
+use crate::policy::key::ConditionKey;
 use crate::settings::matches_wildcards;
 use crate::text::{consists_of, text_type};
 
@@ -26,13 +27,16 @@ pub enum Right {
     /// Push images, move tags and create repositories.
     #[display("push")]
     Push,
-    /// All actions, including deletion.
+    /// Delete images and tags, but not end the protection of an image.
+    #[display("delete")]
+    Delete,
+    /// All actions.
     #[display("admin")]
     Admin,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a permission is pull, push or admin; for rules in a file see `shoal policy put`")]
+#[error("a permission is pull, push, delete or admin; for rules in a file see `shoal policy put`")]
 pub struct RightError;
 
 const PULL: [&str; 8] = [
@@ -53,15 +57,17 @@ const PUSH: [&str; 5] = [
     "ecr:PutImage",
     "ecr:UploadLayerPart",
 ];
+const DELETE: [&str; 1] = ["ecr:BatchDeleteImage"];
 
 impl Right {
     /// The weakest first.
-    pub const ALL: [Self; 3] = [Self::Pull, Self::Push, Self::Admin];
+    pub const ALL: [Self; 4] = [Self::Pull, Self::Push, Self::Delete, Self::Admin];
 
     /// Returns the weakest right that allows the action on a repository. `None`: no right does.
     pub fn weakest_with(action: &ActionName) -> Option<Self> {
-        let listed =
-            [Self::Pull, Self::Push].into_iter().find(|right| right.actions().contains(&action.as_str()));
+        let listed = [Self::Pull, Self::Push, Self::Delete]
+            .into_iter()
+            .find(|right| right.actions().contains(&action.as_str()));
         listed.or((action.service() == "ecr").then_some(Self::Admin))
     }
 
@@ -74,6 +80,7 @@ impl Right {
         match self {
             Self::Pull => PULL.to_vec(),
             Self::Push => [&PULL[..], &PUSH].concat(),
+            Self::Delete => [&PULL[..], &PUSH, &DELETE].concat(),
             Self::Admin => vec!["ecr:*"],
         }
     }
@@ -83,6 +90,7 @@ impl Right {
         match self {
             Self::Pull => "GrantPull",
             Self::Push => "GrantPush",
+            Self::Delete => "GrantDelete",
             Self::Admin => "GrantAdmin",
         }
     }
@@ -180,6 +188,11 @@ impl Grantee {
             Self::Anonymous => "AllAnonymous",
         }
     }
+}
+
+/// Whether a statement with this id in the policy of a registry is a grant to `all:users` or `all:anonymous`.
+pub fn is_grant_to_all(statement_id: &str) -> bool {
+    statement_id.starts_with("GrantPullAllUsers") || statement_id.starts_with("GrantPullAllAnonymous")
 }
 
 /// Whether the policy of a registry has no statements but grants.
@@ -329,9 +342,17 @@ fn statement_template(right: Right, to: Option<&Grantee>) -> Map<String, Value> 
                 .insert("Sid".to_owned(), format!("{}{}", right.statement_id(), group.id_suffix()).into());
         }
     }
+    let mut condition = Map::new();
     if let Some(Grantee::UsersOf(account)) = to {
-        template
-            .insert("Condition".to_owned(), json!({ "StringEquals": { "aws:PrincipalAccount": account } }));
+        condition.insert("StringEquals".to_owned(), json!({ "aws:PrincipalAccount": account }));
+    }
+    // The action that deletes an image also ends its protection.
+    if right == Right::Delete {
+        let key = ConditionKey::ChangesProtection.to_string();
+        condition.insert("BoolIfExists".to_owned(), json!({ key: "false" }));
+    }
+    if !condition.is_empty() {
+        template.insert("Condition".to_owned(), condition.into());
     }
     template
 }

@@ -15,10 +15,11 @@ fn a_grant_is_a_policy_that_iam_accepts_and_people_can_read() {
     let pull = grant(Right::Pull, "team/*");
     let text = pull.add_to(None, None).expect("a policy");
     let text = grant(Right::Pull, "other").add_to(Some(&text), None).expect("a policy");
+    let text = grant(Right::Delete, "old/*").add_to(Some(&text), None).expect("a policy");
     let text = grant(Right::Admin, "own/*").add_to(Some(&text), None).expect("a policy");
     assert!(Policy::parse(text.as_bytes(), PolicyKind::Identity, Extensions::Allowed).is_ok(), "{text}");
     let shown: Vec<String> = Grant::all_in(&text, None).iter().map(ToString::to_string).collect();
-    assert_eq!(shown, ["pull team/*", "pull other", "admin own/*"]);
+    assert_eq!(shown, ["pull team/*", "pull other", "delete old/*", "admin own/*"]);
     assert_eq!(pull.add_to(Some(&text), None).as_deref(), Ok(text.as_str()), "once is enough");
 }
 

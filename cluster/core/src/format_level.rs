@@ -102,6 +102,10 @@ pub const KNOWN_REWINDS: u32 = 23;
 pub const PATTERN_PROTECTIONS: u32 = 23;
 /// First level with personal tokens.
 pub const PERSONAL_TOKENS: u32 = 24;
+/// First level at which a robot token can be replaced.
+pub const ROBOT_REPLACEMENT: u32 = 24;
+/// First level with the right `delete`, with robots that pull outside their team, and with webhook names by team.
+pub const TEAM_RIGHTS: u32 = 24;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

@@ -16,9 +16,11 @@ use http::Method;
 use proto::admin::setting::Difference;
 use proto::digest::Digest;
 use proto::ecr::{OperationName, Service};
-use proto::identity::RegistryId;
+use proto::grant::GrantPattern;
+use proto::identity::{AccountId, RegistryId};
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::policy::action::{ActionError, ActionName};
+use proto::policy::key::ConditionKey;
 
 use crate::authorizer::{AccessResult, Authorizer};
 use crate::client_info::ClientInfo;
@@ -95,6 +97,8 @@ pub struct Actor {
     /// Whether the request changes nothing, so that only its denials go to the audit log. The action does not always
     /// tell: `shoal:ManageCluster` is also needed to list jobs.
     only_reads: bool,
+    /// See [`Self::about`].
+    pattern: Option<String>,
     /// Service whose operations [`PolicyAction::Ecr`] names.
     service: Service,
     /// Condition keys from the input of the request, such as its resource tags.
@@ -111,7 +115,17 @@ impl Actor {
         metadata: Metadata,
     ) -> Self {
         let (target, service, context) = (None, Service::Ecr, Context::default());
-        Self { identity, client, target, only_reads: false, service, context, authorizer, metadata }
+        Self {
+            identity,
+            client,
+            target,
+            only_reads: false,
+            pattern: None,
+            service,
+            context,
+            authorizer,
+            metadata,
+        }
     }
 
     /// Names the request to the admin API or the console in the audit log. Its method says whether it only reads.
@@ -139,6 +153,20 @@ impl Actor {
         let target =
             self.target.as_ref().map_or_else(|| text.to_owned(), |target| format!("{target} {text}"));
         self.clone().with_target(Some(target))
+    }
+
+    /// Returns this actor with the repositories that its grant, robot or setting is about. Their leads see its entries in
+    /// the audit log, so these must name no other repositories. A text that is no pattern names none.
+    pub fn about(&self, account: &AccountId, pattern: &str) -> Self {
+        let arn = |pattern: GrantPattern| format!("arn:aws:ecr:*:{account}:repository/{pattern}");
+        Self { pattern: pattern.parse().ok().map(arn), ..self.clone() }
+    }
+
+    /// Returns this actor for a request that protects an image, or ends its protection.
+    pub fn changing_protection(&self) -> Self {
+        let mut actor = self.clone();
+        actor.context.insert(ConditionKey::ChangesProtection, true.to_string());
+        actor
     }
 
     /// Adds the service and the condition keys of a request to ECR's API.
@@ -253,7 +281,12 @@ impl Actor {
     pub fn record_change(&self, setting: &str, difference: &Difference) {
         if !difference.changes.is_empty() {
             let changes = difference.changes.iter().map(ToString::to_string).collect();
-            self.authorizer.record_change(&self.identity, self.client, setting, changes);
+            self.authorizer.record_change(
+                &self.identity,
+                self.client,
+                (setting, self.pattern.clone()),
+                changes,
+            );
         }
     }
 
@@ -392,7 +425,7 @@ impl Actor {
     }
 
     fn describe(&self, permission: Permission) -> Permission {
-        let permission = permission.with_context(self.context.clone());
+        let permission = permission.with_context(self.context.clone()).with_pattern(self.pattern.clone());
         match &self.target {
             Some(target) => permission.with_detail(target.clone()),
             None => permission,

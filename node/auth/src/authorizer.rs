@@ -110,6 +110,7 @@ fn audit_entry(
         source: client.address.to_string(),
         action: String::new(),
         resource: "*".to_owned(),
+        pattern: None,
         tag: None,
         detail: detail.map(|detail| detail.chars().take(MAX_DETAIL_LENGTH).collect()),
         changes: Vec::new(),
@@ -212,6 +213,7 @@ impl Authorizer {
             source: client.address.to_string(),
             action: action.to_owned(),
             resource,
+            pattern: None,
             tag: None,
             detail: Some(detail),
             changes: Vec::new(),
@@ -255,6 +257,7 @@ impl Authorizer {
         self.audit.record(&AuditEntry {
             action: action.to_string(),
             resource: permission.resource().to_policy_resource(action).as_str().to_owned(),
+            pattern: permission.pattern().map(str::to_owned),
             tag: permission.tag().map(ToString::to_string),
             ..audit_entry(identity, client, permission.detail(), is_allowed, reason)
         });
@@ -264,11 +267,12 @@ impl Authorizer {
         &self,
         identity: &Identity,
         client: ClientInfo,
-        setting: &str,
+        (setting, pattern): (&str, Option<String>),
         changes: Vec<String>,
     ) {
         self.audit.record(&AuditEntry {
             action: "shoal:ChangeSetting".to_owned(),
+            pattern,
             changes,
             ..audit_entry(identity, client, Some(setting), true, "allowed: the change is stored".to_owned())
         });
@@ -474,12 +478,14 @@ impl Authorizer {
         let mut session = None;
         if let AuthMethod::RobotToken(id) = identity.auth_method {
             let Some(record) = robot_token::robot_token(view, &id)? else { return Ok(None) };
+            // Both change when the token is given to a team.
+            let version =
+                BuildHasherDefault::<DefaultHasher>::default().hash_one((&record.team, &record.policy));
             if let Some(team) = record.team {
-                caller.push(self.policies.of_team(record.owner.account(), team));
+                let (team, policy) = ((record.owner.account(), team), record.policy.as_deref());
+                caller.push(self.policies.of_team_robot((id, version), team, policy));
             }
             if let Some(text) = record.policy {
-                // The policy changes when the token is given to a team.
-                let version = BuildHasherDefault::<DefaultHasher>::default().hash_one(&text);
                 let read = || Ok(vec![(record.name, text)]);
                 session =
                     Some(self.policies.get(PolicyOwner::Robot(id), version, PolicyKind::Identity, read)?);

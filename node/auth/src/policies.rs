@@ -31,8 +31,8 @@ pub(super) enum PolicyOwner {
     Entity(Entity),
     /// The policy of a robot token.
     Robot(TokenId),
-    /// The policy that all robot tokens of a team have.
-    Team(AccountId, GrantPattern),
+    /// The most that the robot token of a team may do.
+    TeamRobot(TokenId),
     Repository(RepositoryId),
     /// The policy of a registry, with the version of that of its home.
     Registry(RegistryId, Version),
@@ -40,7 +40,7 @@ pub(super) enum PolicyOwner {
     Trust(Entity),
 }
 
-/// Version of an owner's policies: log index of their last change. For a robot token: a hash of the text.
+/// Version of an owner's policies: log index of their last change. For a robot token: a hash of its team and policy.
 pub(super) type Version = u64;
 
 /// The parsed policies of one owner in one version.
@@ -137,14 +137,22 @@ impl PolicyCache {
             .map(Some)
     }
 
-    /// Returns the policy with the right `admin` on a team's repositories.
-    pub(super) fn of_team(&self, account: &AccountId, team: GrantPattern) -> Arc<ParsedPolicies> {
-        let owner = PolicyOwner::Team(account.clone(), team.clone());
+    /// Returns the policy with the right `admin` on a robot's team, and with the grants to pull in its own `policy`.
+    pub(super) fn of_team_robot(
+        &self,
+        (id, version): (TokenId, Version),
+        (account, team): (&AccountId, GrantPattern),
+        policy: Option<&str>,
+    ) -> Arc<ParsedPolicies> {
         let read = || {
-            let grant = Grant { right: Right::Admin, repositories: team, owner: account.clone() };
-            grant.add_to(None, None).map(|text| vec![("team".to_owned(), text)])
+            let admin = Grant { right: Right::Admin, repositories: team, owner: account.clone() };
+            let pulls = policy.into_iter().flat_map(|text| Grant::all_in(text, None));
+            pulls
+                .filter(|grant| grant.right == Right::Pull && grant.owner == *account)
+                .try_fold(admin.add_to(None, None)?, |text, pull| pull.add_to(Some(&text), None))
+                .map(|text| vec![("team".to_owned(), text)])
         };
-        self.get(owner, 0, PolicyKind::Identity, read).unwrap_or_default()
+        self.get(PolicyOwner::TeamRobot(id), version, PolicyKind::Identity, read).unwrap_or_default()
     }
 
     pub(super) fn of_registry<V: View>(

@@ -46,6 +46,11 @@ pub trait Setting: Document {
         self.to_text().parse().unwrap_or_default()
     }
 
+    /// Returns the repositories that the setting is for. Their leads see its changes in the audit log.
+    fn pattern<'a>(&'a self, _id: &'a DocumentId) -> Option<&'a str> {
+        None
+    }
+
     /// Fails if the document could never work.
     fn check(&self) -> Result<()> {
         Ok(())
@@ -240,13 +245,15 @@ impl Documents<'_> {
     /// Deletes a document. Returns whether it existed.
     pub(crate) async fn delete<T: Setting>(&self, id: &DocumentId) -> Result<bool> {
         let difference = self.difference_to::<T>(id, &Value::Null).await?;
+        let record = self.record::<T>(id).await?;
         if self.mode == Mode::DryRun {
-            return Ok(self.record::<T>(id).await?.is_some());
+            return Ok(record.is_some());
         }
         let has_existed =
             self.for_changes()?.delete::<T>(id).await.map_err(|error| failed::<T>(id, error))?;
         if has_existed {
-            self.log::<T>(id, &difference, "setting deleted");
+            let deleted = record.and_then(|record| T::from_text(&record.text));
+            self.log(id, deleted.as_ref(), &difference, "setting deleted");
         }
         Ok(has_existed)
     }
@@ -273,7 +280,7 @@ impl Documents<'_> {
         let (documents, mut dates) = (self.for_changes()?, Dates::default());
         if self.mode == Mode::Store {
             dates = documents.store(id, &value, replacing).await.map_err(|error| failed::<T>(id, error))?;
-            self.log::<T>(id, &difference, "setting stored");
+            self.log(id, Some(&value), &difference, "setting stored");
         }
         let Dates { created_ms, changed_ms } = dates;
         Ok(Stored { id: id.clone(), value, created_ms, changed_ms, difference })
@@ -293,12 +300,18 @@ impl Documents<'_> {
         Ok(())
     }
 
-    fn log<T: Setting>(&self, id: &DocumentId, difference: &Difference, message: &str) {
+    fn log<T: Setting>(&self, id: &DocumentId, value: Option<&T>, difference: &Difference, message: &str) {
         let (registry, by) = (self.registry, &self.author.name);
         tracing::info!(%registry, kind = T::NOUN, name = %id, by, "{message}");
         if let Some(actor) = self.actor {
             let setting = format!("{} {id}", T::NOUN);
-            actor.record_change(&format!("{} in {registry}", setting.trim_end()), difference);
+            let about = value
+                .and_then(|value| value.pattern(id))
+                .map(|pattern| actor.about(&registry.account, pattern));
+            about
+                .as_ref()
+                .unwrap_or(actor)
+                .record_change(&format!("{} in {registry}", setting.trim_end()), difference);
         }
     }
 }

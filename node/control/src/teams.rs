@@ -208,8 +208,8 @@ fn expiring_robots(
     };
     let (now_ms, mut found) = (state::log_time(reader)?, Vec::new());
     for (id, token) in robot_token::robot_tokens(reader, account, None, usize::MAX)?.items {
-        let is_due = user::robot_end_ms(reader, &token)?
-            .is_some_and(|end_ms| needs_warning(token.created_ms, end_ms, now_ms));
+        let is_due =
+            user::robot_end_ms(reader, &token)?.is_some_and(|end_ms| needs_warning(&token, end_ms, now_ms));
         if is_due && is_of_team(&token) {
             found.push(robot_info(control, reader, id, token)?);
         }

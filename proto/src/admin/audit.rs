@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::grant::GrantPattern;
+
 /// Decision on a request that changes something, or that was denied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
@@ -15,12 +17,15 @@ pub struct AuditEntry {
     /// Id of that token. Several tokens can have one name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub robot_id: Option<String>,
-    /// IP address of the client.
+    /// IP address of the client. Empty for a lead.
     pub source: String,
     /// Action as policies name it, such as `ecr:PutImage`.
     pub action: String,
     /// ARN, or `*`.
     pub resource: String,
+    /// Repositories that a grant, robot or setting is about, such as `arn:aws:ecr:*:000000000000:repository/team/*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<String>,
     /// Tag that the request moves, deletes or reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tag: Option<String>,
@@ -67,4 +72,7 @@ pub struct AuditPage {
     pub next: String,
     /// Whether more entries exist now.
     pub more: bool,
+    /// If the caller is a lead: the teams to which the entries are limited. They have no addresses or names of policies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<GrantPattern>,
 }

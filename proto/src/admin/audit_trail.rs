@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::audit::AuditEntry;
+use crate::grant::GrantPattern;
 
 /// Largest value of [`TrailQuery::last`].
 pub const MAX_LAST: usize = 10_000;
@@ -38,6 +39,9 @@ pub struct AuditTrail {
     pub next: String,
     /// Whether later entries exist now.
     pub more: bool,
+    /// If the caller is a lead: the teams to which the entries are limited. They have no addresses or names of policies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<GrantPattern>,
 }
 
 /// Entries that an answer may lack.

@@ -13,8 +13,8 @@ use crate::oidc::ProviderName;
 
 pub use response::{
     AccessKey, AccessKeyInfo, AccessKeys, AccountInfo, Accounts, Done, Entities, Entity, EntityInfo,
-    NewAccount, NewRootPassword, PersonInfo, PolicyText, RobotToken, RobotTokenInfo, RobotTokens,
-    SimulationResult,
+    NewAccount, NewRootPassword, PersonInfo, PolicyText, ReplacedRobotToken, RobotToken, RobotTokenInfo,
+    RobotTokens, SimulationResult,
 };
 
 pub use entity::{IamEntityKind, IamEntityRef};
@@ -130,6 +130,22 @@ pub enum IamCall {
         /// Absent: the token does not expire.
         ttl_seconds: Option<u64>,
     },
+    /// Creates a robot token with the name, owner and rights of another one, and ends that. Response:
+    /// [`ReplacedRobotToken`].
+    ReplaceRobotToken {
+        user: Option<String>,
+        /// Team that owns the token, if several have one of this name.
+        team: Option<GrantPattern>,
+        /// As for [`Self::RevokeRobotToken`].
+        id: String,
+        /// Unless empty, the call fails if the token has other rights than these.
+        #[serde(default)]
+        grants: Vec<RobotGrant>,
+        /// Time for which the old token still works. Absent: it ends now.
+        overlap_seconds: Option<u64>,
+        /// Absent: the new token lasts as long as the old one was made to.
+        ttl_seconds: Option<u64>,
+    },
     /// Lists the robot tokens of a user, and those that it made for teams. A lead also gets her teams'.
     /// Response: [`RobotTokens`].
     ListRobotTokens { user: Option<String> },
@@ -188,6 +204,7 @@ impl IamCall {
             Self::UpdateAccessKey { id, .. }
             | Self::DeleteAccessKey { id, .. }
             | Self::RevokeRobotToken { id, .. }
+            | Self::ReplaceRobotToken { id, .. }
             | Self::TransferRobotToken { id, .. } => Some(id),
             Self::CreateRobotToken { name, .. } => Some(name),
             Self::Grant(request) | Self::RevokeGrant(request) => Some(request.repositories.as_str()),

@@ -71,6 +71,9 @@ pub struct Integration<T> {
 pub struct IntegrationRef {
     pub registry: Option<String>,
     pub name: String,
+    /// Webhooks only: its team, if several have a webhook of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<GrantPattern>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -65,6 +65,8 @@ pub enum ConditionKey {
     AccountSetting,
     /// `shoal:ImageTag`: the tag that is read, moved or removed.
     ImageTag,
+    /// `shoal:ChangesProtection`: true if the request protects an image or ends its protection; absent otherwise.
+    ChangesProtection,
     /// `shoal:ScanStatus`: has no value. Stored policies may contain it; new ones are refused.
     ScanStatus,
     /// `shoal:ImageSigned`: like [`Self::ScanStatus`].
@@ -78,7 +80,7 @@ pub enum ConditionKey {
 }
 
 /// All condition keys with a fixed name.
-const NAMED: [(ConditionKey, &str); 23] = [
+const NAMED: [(ConditionKey, &str); 24] = [
     (ConditionKey::CurrentTime, "aws:CurrentTime"),
     (ConditionKey::EpochTime, "aws:EpochTime"),
     (ConditionKey::PrincipalAccount, "aws:PrincipalAccount"),
@@ -100,6 +102,7 @@ const NAMED: [(ConditionKey, &str); 23] = [
     (ConditionKey::ViaAwsService, "aws:ViaAWSService"),
     (ConditionKey::AccountSetting, "ecr:AccountSetting"),
     (ConditionKey::ImageTag, "shoal:ImageTag"),
+    (ConditionKey::ChangesProtection, "shoal:ChangesProtection"),
     (ConditionKey::ScanStatus, "shoal:ScanStatus"),
     (ConditionKey::ImageSigned, "shoal:ImageSigned"),
 ];
@@ -150,7 +153,7 @@ impl ConditionKey {
 
     /// Returns whether the key is an extension of ECR's language.
     pub fn is_extension(&self) -> bool {
-        matches!(self, Self::ImageTag | Self::ScanStatus | Self::ImageSigned)
+        matches!(self, Self::ImageTag | Self::ChangesProtection | Self::ScanStatus | Self::ImageSigned)
     }
 }
 

@@ -64,6 +64,16 @@ impl Teams {
         assert!(output.status.code() == Some(1) && said.contains(reason), "{line}: {said}");
     }
 
+    /// Returns what a command that succeeds prints to standard error.
+    #[track_caller]
+    fn notes(&self, user: &str, line: &str) -> String {
+        let words: Vec<_> = line.split(' ').collect();
+        let output = if user == "root" { run_shoal(&self.0, &words) } else { self.output(user, line) };
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{line}: {said}");
+        said
+    }
+
     /// Waits for a line of the audit log with all these texts.
     fn assert_audited(&self, texts: &[&str]) {
         let has_all = |line: &str| texts.iter().all(|text| line.to_lowercase().contains(text));
@@ -74,6 +84,211 @@ impl Teams {
         let robot: Value = serde_json::from_str(created).expect("JSON");
         let text = |name| robot[name].as_str().expect("a text");
         Client::basic(self.0.host(), text("user"), text("password"))
+    }
+}
+
+fn pull(client: &Client, repository: &str) -> u16 {
+    client.get(format!("/v2/{repository}/manifests/v1")).send().status
+}
+
+#[test]
+fn a_lead_sets_up_her_team_without_a_refusal() {
+    let teams = Teams::start();
+    let dev = create_user(&teams.0, DEFAULT_ACCOUNT, "dev");
+    teams.0.root().push_image("base/python", "v1");
+    teams.root("grant all:users pull base/*");
+    let create = "robot create ci --push pay/* --pull base/* --ttl 90d -o json";
+    let first = teams.robot(&teams.run("ann", create));
+    let second = teams.robot(&teams.run("bob", &format!("{create} --replace --overlap 24h")));
+    for line in [
+        "grant dev delete pay/*",
+        "repo update pay/* --immutable-tags --tag v*",
+        "lifecycle set pay/* --keep-last 7 --yes",
+        "scan on-push pay/*",
+        "webhook set chat http://127.0.0.1:1 --kind image.scanned",
+        "image protect pay/api:v1",
+    ] {
+        teams.run("ann", line);
+    }
+    assert_eq!(teams.root("audit --denied"), "");
+    assert_eq!(
+        [pull(&first, "base/python"), pull(&second, "base/python"), pull(&second, "secret/api")],
+        [200, 200, 403]
+    );
+    assert!(teams.run("ann", "robot list").contains("(replaced)") && !teams.root("status").contains("robot"));
+
+    for tag in ["v2", "test", "kept"] {
+        second.push_image("pay/api", tag);
+    }
+    teams.run("ann", "image protect pay/api:kept");
+    teams.run("dev", "image delete pay/api:test --yes");
+    teams.assert_refused("dev", "image delete pay/api:v2 --yes", "needs the permission admin");
+    teams.assert_refused("dev", "image unprotect pay/api:kept", "grant user/dev admin pay/api");
+    teams.assert_refused("dev", "repo delete pay/api --yes", "lacks");
+    dev.push_image("pay/api", "test");
+    let who = |right| teams.run("ann", &format!("who-can {right} pay/api"));
+    assert!(
+        who("delete").contains("user/dev")
+            && !who("admin").contains("user/dev")
+            && who("admin").contains("user/bob")
+    );
+
+    teams.root("revoke all:users pull base/*");
+    assert_eq!(pull(&second, "base/python"), 403);
+    teams.run("ann", "robot revoke ci");
+    assert_eq!([pull(&first, "pay/api"), pull(&second, "pay/api")], [401, 401]);
+}
+
+#[test]
+fn after_the_overlap_the_old_password_and_its_tokens_fail() {
+    let teams = Teams::start();
+    let created = teams.run("ann", "robot create ci --pull pay/* -o json");
+    let (old, login) = (teams.robot(&created), serde_json::from_str::<Value>(&created).expect("JSON"));
+    let [user, password] = ["user", "password"].map(|name| login[name].as_str().expect("a text"));
+    let issued = teams.0.anonymous().log_in_by_form(user, password, "&access_type=offline").json();
+    assert!(issued["token"].is_string() && issued["refresh_token"].is_null(), "no token outlives the login");
+    let bearer = Client::bearer(teams.0.host(), &old.token(&["repository:pay/api:pull"]));
+    let answers = || [pull(&old, "pay/api"), pull(&bearer, "pay/api")];
+
+    teams.run("ann", "robot create ci --replace --overlap 1h");
+    assert_eq!(answers(), [200; 2]);
+    let new = teams.robot(&teams.run("ann", "robot create ci --replace --overlap 1s -o json"));
+    wait_until("the end of the overlap", CLUSTER_TIMEOUT, || answers() == [401; 2]);
+    assert_eq!(pull(&new, "pay/api"), 200);
+    assert!(teams.notes("bob", "robot create ci --replace").contains("is revoked"));
+    assert_eq!(pull(&new, "pay/api"), 401);
+
+    teams.assert_refused("ann", "robot create ci --replace --push pay/*", "other permissions");
+    teams.assert_refused("ann", "robot create ci --replace --overlap 91d", "at most 90 days");
+    teams.assert_refused("ann", "robot create cd --replace", "no such robot");
+    teams.assert_refused("sue", "robot create ci --replace", "no such robot");
+    assert!(teams.notes("ann", "robot create ci --pull pay/*").contains("warning: this is a second robot"));
+    assert!(!teams.notes("sue", "robot create ci --pull secret/*").contains("warning"));
+}
+
+#[test]
+fn only_an_administrator_gives_a_robot_pulls_of_others() {
+    let teams = Teams::start();
+    teams.root("grant ann pull secret/*");
+    let robot = teams.robot(&teams.run("ann", "robot create ci --push pay/* -o json"));
+    for verb in ["create", "transfer"] {
+        teams.assert_refused(
+            "ann",
+            &format!("robot {verb} ci --push pay/* --pull secret/*"),
+            "only an administrator",
+        );
+    }
+    assert!(teams.root("robot transfer ci --push pay/* --pull secret/*").contains("pay/*"));
+    assert_eq!(pull(&robot, "secret/api"), 200);
+    robot.post("/v2/secret/api/blobs/uploads/").send().assert_status(403);
+    assert!(teams.run("bob", "robot list").contains("pull secret/*"));
+    teams.assert_refused("ann", "robot create ci --replace", "only an administrator");
+    let wider = run_shoal(&teams.0, &["robot", "create", "x", "--team", "pay/*", "--push", "secret/*"]);
+    assert!(String::from_utf8_lossy(&wider.stderr).contains("can only pull"));
+    // She may revoke it, but would get a password with another user's permissions.
+    teams.root("robot create own --of sue --pull pay/*");
+    teams.assert_refused("ann", "robot create own --of sue --replace", "lacks");
+
+    teams.root("grant all:users pull base/*");
+    let deny =
+        r#"{"Statement":{"Effect":"Deny","Action":"ecr:*","Resource":"arn:aws:ecr:*:*:repository/base/hr"}}"#;
+    put_policy(&teams.0, DEFAULT_ACCOUNT, "user/ann", "hr", deny);
+    teams.assert_refused("ann", "robot create x --team pay/* --push pay/*", "lacks");
+}
+
+#[test]
+fn a_lead_reads_the_audit_log_of_her_team_only() {
+    let teams = Teams::start();
+    let allow = r#"{"Statement":{"Sid":"Merger","Effect":"Allow","Action":"ecr:*","Resource":"*"}}"#;
+    let auditor = create_user(&teams.0, DEFAULT_ACCOUNT, "auditor");
+    put_policy(&teams.0, DEFAULT_ACCOUNT, "user/auditor", "takeover", allow);
+    for (lead, team) in [("ann", "pay"), ("sue", "secret")] {
+        for line in [
+            "grant auditor pull TEAM/*",
+            "robot create TEAM-ci --pull TEAM/*",
+            "scan on-push TEAM/*",
+            "repo update TEAM/* --immutable-tags",
+            "webhook set TEAM-chat http://127.0.0.1:1 --kind image.deleted",
+        ] {
+            teams.run(lead, &line.replace("TEAM", team));
+        }
+        teams.root(&format!("quota set bytes 1GiB --repository {team}/*"));
+        auditor.push_image(&format!("{team}/api"), "v2");
+        assert_eq!(pull(&auditor, &format!("{team}/api")), 200);
+    }
+    let is_hidden = |shown: &str| {
+        ["secret", "127.0.0.1 ", "\"127.0.0.1", "takeover", "Merger"].iter().all(|text| !shown.contains(text))
+    };
+    teams.assert_audited(&["ecr:putimage", "secret/api:v2"]);
+    for line in ["audit", "audit -o json", "audit --all-nodes", "audit --all-nodes --pulls -o json"] {
+        let shown = teams.run("ann", line);
+        for text in ["iam:PutUserPolicy", "pay-ci", "immutable tag rule", "pay-chat", "quota", "ecr:PutImage"]
+        {
+            assert!(shown.contains(text) && is_hidden(&shown), "{line}: {text}: {shown}");
+        }
+    }
+    assert!(teams.run("ann", "audit --all-nodes --last 1").contains("pay/api"));
+    assert!(teams.notes("ann", "audit").contains("only your teams: pay/*"));
+    let ann = Client::basic(teams.0.host(), "ann", "the password of ann");
+    let found = ann.get("/api/v1/audit/all?last=9&text=takeover").send().assert_status(200).json();
+    assert_eq!(found["entries"], json!([]));
+    for line in ["who-can push pay/api", "image pulls pay/api:v1"] {
+        let shown = teams.run("ann", line);
+        assert!(shown.contains("user/auditor") && is_hidden(&shown), "{shown}");
+        teams.assert_refused("ann", &line.replace("pay", "secret"), "lacks");
+    }
+    teams.assert_refused("auditor", "audit", "lacks");
+}
+
+#[test]
+fn each_team_has_its_own_names_for_webhooks() {
+    let teams = Teams::start();
+    let set = "webhook set chat http://127.0.0.1:1 --kind image.deleted";
+    for _ in 0..2 {
+        assert!(
+            teams.run("ann", set).contains("/chat@pay\n") && teams.run("sue", set).contains("/chat@secret\n")
+        );
+    }
+    teams.root("grant bob admin secret/*");
+    for line in ["webhook show chat", "webhook update chat --tag v*", "webhook remove chat", set] {
+        teams.assert_refused("bob", line, "--team 'pay/*'");
+    }
+    teams.run("bob", "webhook update chat --team secret/* --tag v*");
+    assert!(teams.run("sue", "webhook show chat").contains("v*"));
+    assert!(!teams.run("bob", "webhook show chat --team pay").contains("v*"));
+    teams.run("bob", "webhook dead chat@pay");
+    teams.assert_refused("sue", "webhook remove chat@pay", "no integration");
+    teams.assert_refused("sue", "webhook set chat@pay http://127.0.0.1:1", "no integration");
+    teams.root("webhook remove chat --team secret/*");
+    assert!(teams.run("bob", "webhook show chat").contains("pay/*"));
+
+    teams.root("webhook set log http://127.0.0.1:1 --kind image.deleted");
+    teams.run("ann", "webhook set log http://127.0.0.1:1 --kind image.deleted");
+    assert!(!teams.root("webhook show log").contains("pay/*"), "a lead cannot take an administrator's name");
+}
+
+#[test]
+fn commands_name_what_remains_of_a_team_without_a_lead() {
+    let teams = Teams::start();
+    teams.run("ann", "robot create builder --push pay/*");
+    teams.run("ann", "webhook set chat http://127.0.0.1:1 --kind image.deleted");
+    for (line, event) in [
+        ("user leave ann --group leads", ""),
+        ("user leave bob --group leads", "has no lead now"),
+        ("user join bob --group leads", "had no lead"),
+        ("user disable bob", "has no lead now"),
+        ("user enable bob", "had no lead"),
+        ("user delete bob --force", "has no lead now"),
+        ("grant ann admin pay/*", "had no lead"),
+        ("grant sue admin pay/*", ""),
+        ("revoke sue admin secret/*", ""),
+        ("revoke sue admin pay/*", ""),
+        ("revoke ann admin pay/*", "has no lead now"),
+        ("grant sue admin pay/web/*", "had no lead"),
+    ] {
+        let said = teams.notes("root", line);
+        let is_named = said.contains(event) && said.contains("builder (") && said.contains("chat@pay in");
+        assert!(if event.is_empty() { !said.contains("no lead") } else { is_named }, "{line}: {said}");
     }
 }
 
@@ -275,8 +490,6 @@ fn a_teams_webhook_gets_only_its_events() {
     teams.root("webhook set audit http://127.0.0.1:1 --repository pay/none");
     teams.run("ann", &format!("webhook set deploy {url} --kind tag.moved"));
     teams.assert_refused("ann", &format!("webhook set all {url} --repository *"), "you lead pay/*");
-    teams.assert_refused("ann", &format!("webhook set audit {url}"), "another one");
-    teams.assert_refused("sue", &format!("webhook set deploy {url}"), "another one");
     teams.assert_refused("ann", &format!("export set out {url} --repository pay/*"), "lacks");
     for command in ["remove", "test", "dead"] {
         teams.assert_refused("ann", &format!("webhook {command} audit"), "no integration");

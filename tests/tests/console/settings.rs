@@ -21,7 +21,7 @@ pub(crate) const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0
 const SECRET: &str = "a-secret-of-some-length";
 
 /// Topics with the fields of a form, as in a query. In this order, each changes its list.
-const CREATIONS: [(&str, &str); 19] = [
+const CREATIONS: [(&str, &str); 21] = [
     ("users", "do=create&name=bob&password=SECRET"),
     ("users", "do=promote&name=bob"),
     ("users", "do=disable&name=bob"),
@@ -31,6 +31,8 @@ const CREATIONS: [(&str, &str); 19] = [
     ("groups", "do=link&name=dev&provider=corp&claim=groups=developers"),
     ("members", "do=add&who=group/dev&permission=push&repositories=team/*"),
     ("robots", "do=create&name=ci&permission=push&repositories=team/app&days="),
+    ("robots", "do=replace&id=ci&name=ci&hours=24"),
+    ("members", "do=add&who=group/dev&permission=delete&repositories=team/old"),
     ("retention", "do=set&repositories=team/*&keep=5&unpulled=30&tags=pr-* rc-*"),
     ("retention", "do=tags&repository=team/app&tags=immutable"),
     ("gates", "do=set&pattern=team/*&mode=warn&severity=critical&fixed=on&open=on&key=KEY"),
@@ -48,7 +50,7 @@ const CREATIONS: [(&str, &str); 19] = [
     ("quotas", "do=set&quota=repositories&limit=500"),
     ("users", "do=create&name=carol"),
 ];
-const REMOVALS: [(&str, &str); 16] = [
+const REMOVALS: [(&str, &str); 17] = [
     ("quotas", "do=reset&quota=bytes&repositories=team/*"),
     ("webhooks", "do=delete&name=chat"),
     ("caches", "do=delete&prefix=hub"),
@@ -58,6 +60,7 @@ const REMOVALS: [(&str, &str); 16] = [
     ("retention", "do=delete&repositories=team/*"),
     ("robots", "do=revoke&id=ci&name=ci"),
     ("members", "do=remove&who=group/dev&permission=push&repositories=team/*"),
+    ("members", "do=remove&who=group/dev&permission=delete&repositories=team/old"),
     ("groups", "do=unlink&name=dev&provider=corp&claim=groups=developers"),
     ("groups", "do=demote&name=dev"),
     ("groups", "do=leave&name=dev&user=bob"),
@@ -395,6 +398,7 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         "/settings/robots",
         "/settings/retention",
         "/settings/webhooks",
+        "/settings/audit",
         "/teams",
         "/teams/team",
         "/usage",
@@ -402,7 +406,7 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
     ] {
         assert!(!lead.get(path).assert_status(200).text().contains("payroll"), "{path}");
     }
-    for topic in topics[4..].iter().chain(&["imports", "exports", "backups", "audit"]) {
+    for topic in topics[4..].iter().chain(&["imports", "exports", "backups"]) {
         lead.get(&format!("/settings/{topic}")).assert_status(403);
     }
     lead.get("/teams/payroll").assert_status(404);
@@ -422,6 +426,7 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         ("users", "do=password&name=payroll-lead&password=SECRET"),
         ("users", "do=logout&name=payroll-lead"),
         ("caches", "do=test&prefix=hub"),
+        ("robots", "do=replace&id=payroll-ci&user=payroll-lead"),
         ("robots", "do=transfer&id=payroll-ci&user=payroll-lead"),
     ];
     let of_administrators =

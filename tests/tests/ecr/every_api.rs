@@ -207,7 +207,7 @@ fn lists_show_what_the_caller_may_see_and_a_denial_names_the_grant() {
     for api in [Api::Oci, Api::Ecr, Api::Admin, Api::Console] {
         let said = delete_tag(&alice, api, "team/a", "v1").text();
         let is_named =
-            said.contains("ecr:BatchDeleteImage") && said.contains("shoal grant user/alice admin team/a");
+            said.contains("ecr:BatchDeleteImage") && said.contains("shoal grant user/alice delete team/a");
         assert!(is_named, "{api:?}: {said}");
     }
 }

@@ -244,6 +244,9 @@ impl<'a> Case<'a> {
             }
             Step::NameEdge => crate::model::edge_names::reach_every_node(self.world),
             Step::UpdateSettings => self.update_settings(),
+            Step::ReplaceTeamRobot(node) => {
+                team_robot::replace(self.world, &self.content, self.robot.as_mut().context("no robot")?, node)
+            }
             Step::UseTeamRobot(node) => {
                 let robot = self.robot.as_ref().context("no robot")?;
                 team_robot::works_within_its_team(self.world, (&self.model, &self.content), robot, node)

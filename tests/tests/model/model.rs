@@ -470,6 +470,7 @@ impl Model {
             | Step::NameEdge
             | Step::UpdateSettings
             | Step::UseTeamRobot(_)
+            | Step::ReplaceTeamRobot(_)
             | Step::BeginUpdate(_)
             | Step::FinishUpdate(_)
             | Step::BeginCoolDown(_)

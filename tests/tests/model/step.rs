@@ -271,6 +271,8 @@ pub(crate) enum Step {
     EndRecall,
     /// Uses the robot that Alice made for her team.
     UseTeamRobot(Node),
+    /// Gives that robot a new secret, which ends the old one at this node too.
+    ReplaceTeamRobot(Node),
     /// Updates a field without effect in the export, the cache and the gates. Later steps find all others as they were.
     UpdateSettings,
 }
@@ -359,10 +361,16 @@ fn without_the_cache(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
     })
 }
 
-/// Uses a team's robot before and after its maker is disabled.
+/// Uses a team's robot before and after its maker is disabled, and with a new secret.
 fn team_robot() -> impl Strategy<Value = Vec<Step>> {
     (node(), node()).prop_map(|(first, second)| {
-        vec![Step::UseTeamRobot(first), Step::Disable(true), Step::UseTeamRobot(second)]
+        vec![
+            Step::UseTeamRobot(first),
+            Step::Disable(true),
+            Step::UseTeamRobot(second),
+            Step::ReplaceTeamRobot(first),
+            Step::UseTeamRobot(first),
+        ]
     })
 }
 

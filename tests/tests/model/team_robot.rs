@@ -20,6 +20,20 @@ pub(crate) fn create(world: &World, content: &Content, alice: &Login) -> Result<
     Ok(Login { name: text("user")?, password: text("password")?, key: alice.key.clone() })
 }
 
+/// Lets root give the robot a new login. `node` refuses the old one.
+pub(crate) fn replace(world: &World, content: &Content, robot: &mut Login, node: Node) -> Result<()> {
+    let call = json!({"call": "ReplaceRobotToken", "id": robot.name.trim_start_matches("robot$")});
+    let new = Admin(&world.session(Node::Full(0), world.root_login())).post("iam", &call)?;
+    world.settle()?;
+    let (session, path) =
+        (world.session(node, robot), format!("/v2/{}/tags/list", content.repository(Repo::Team)));
+    let old = session.send(|| session.client().get(&path).send());
+    ensure!(old.status == 401, "{} for the replaced login", old.status);
+    let text = |name| new[name].as_str().map(str::to_owned).context("no login");
+    (robot.name, robot.password) = (text("user")?, text("password")?);
+    Ok(())
+}
+
 pub(crate) fn works_within_its_team(
     world: &World,
     (model, content): (&Model, &Content),

@@ -1,6 +1,7 @@
 //! Finds the `shoal grant` command that would allow a denied request.
 
 use proto::grant::Right;
+use proto::policy::key::ConditionKey;
 
 use super::policy::{Caller, DenyReason};
 use super::request::{AccessSettings, Permission};
@@ -18,6 +19,7 @@ pub fn grant_command(
 ) -> Option<String> {
     let Resource::Repository(repository) = permission.resource() else { return None };
     let right = Right::weakest_with(permission.policy_action()?)?;
+    let right = if permission.context().has(&ConditionKey::ChangesProtection) { Right::Admin } else { right };
     let (name, registry) = (&repository.name, &repository.registry);
     let principal = || match caller {
         Caller::User(_, name) => Some(format!("user/{name}")),
@@ -69,7 +71,8 @@ mod tests {
         for (action, right) in [
             ("ecr:BatchGetImage", Some("pull")),
             ("ecr:PutImage", Some("push")),
-            ("ecr:BatchDeleteImage", Some("admin")),
+            ("ecr:BatchDeleteImage", Some("delete")),
+            ("ecr:DeleteRepository", Some("admin")),
             ("ecr-public:PutImage", None),
             ("shoal:ManageCluster", None),
         ] {

@@ -2,6 +2,7 @@
 //!
 //! Translates a request into policy actions for [`policy::evaluate`], and adds the operator's settings. Pure.
 
+use proto::grant::Right;
 use proto::identity::{OrganizationId, RegistryId};
 use proto::name::Tag;
 use proto::policy::Policy;
@@ -25,6 +26,7 @@ pub struct Permission {
     tag: Option<Tag>,
     context: Context,
     detail: Option<String>,
+    pattern: Option<String>,
     has_proved_password: bool,
     is_for_personal_tokens: bool,
     is_delegated: bool,
@@ -57,6 +59,7 @@ impl Permission {
             tag: None,
             context: Context::default(),
             detail: None,
+            pattern: None,
             has_proved_password: false,
             is_for_personal_tokens: false,
             is_delegated: false,
@@ -110,6 +113,16 @@ impl Permission {
 
     pub fn detail(&self) -> Option<&str> {
         self.detail.as_deref()
+    }
+
+    /// Adds the ARN of the repositories that a grant or setting is about, for the audit log. It does not influence the
+    /// decision.
+    pub fn with_pattern(self, pattern: Option<String>) -> Self {
+        Self { pattern, ..self }
+    }
+
+    pub fn pattern(&self) -> Option<&str> {
+        self.pattern.as_deref()
     }
 
     /// Returns the tag that is read, moved or removed.
@@ -268,6 +281,9 @@ pub fn decide<'p>(request: &Request<'_>, settings: &AccessSettings, policies: &P
         Decision::Deny(DenyReason::NoAllow) if request.permission.is_delegated => {
             Decision::Allow(AllowReason::Delegated)
         }
+        Decision::Deny(DenyReason::NoSessionAllow) if is_base_image_of_team(request, settings, policies) => {
+            Decision::Allow(AllowReason::GrantToAll)
+        }
         Decision::Deny(_) if settings.allows_anonymous(request.permission) => {
             Decision::Allow(AllowReason::AnonymousPull)
         }
@@ -296,6 +312,20 @@ fn allowed_without_login<'p>(
     let of_resource =
         Policies { repository: policies.repository, registry: policies.registry, ..Policies::default() };
     Some(decide_by_policies(&request, settings, &of_resource)).filter(Decision::is_allowed)
+}
+
+/// Whether the robot of a team pulls what a grant opens to all. Docker keeps one login for a registry, so the robot that
+/// pushes an image also pulls its base. Statements that were written by hand open nothing to it.
+fn is_base_image_of_team(request: &Request<'_>, settings: &AccessSettings, policies: &Policies<'_>) -> bool {
+    let (Caller::TeamRobot { .. }, Some(registry), Some(action)) =
+        (request.caller, policies.registry, request.permission.policy_action())
+    else {
+        return false;
+    };
+    let (resource, build_context) =
+        (request.permission.resource.to_policy_resource(action), || settings.context(request));
+    let request = policy::Request::new(request.caller, action, resource, &build_context);
+    policy::is_granted_to_all(&request, registry) && Right::weakest_with(action) == Some(Right::Pull)
 }
 
 fn is_own_user(request: &Request<'_>) -> bool {

@@ -1,5 +1,6 @@
 //! Tests which policy actions each request needs, and what the operator's settings add to the policies.
 
+use proto::grant::{Grant, Grantee};
 use proto::identity::AccountId;
 use proto::policy::{Extensions, Policy, PolicyKind};
 
@@ -163,6 +164,33 @@ fn a_login_does_not_close_what_is_open_to_everybody() {
             expected,
             "{caller} {action:?}"
         );
+    }
+}
+
+#[test]
+fn a_teams_robot_pulls_what_a_grant_opens_to_all_users() {
+    let account = default_registry().account;
+    let grant = Grant { right: Right::Pull, repositories: "team/*".parse().unwrap(), owner: account.clone() };
+    let text = grant.add_to(None, Some(&Grantee::UsersOf(account.clone()))).unwrap();
+    let [granted, by_hand, widened] =
+        [text.clone(), text.replace("GrantPullAll", "Open"), text.replace("ecr:ListImages", "ecr:*")]
+            .map(|text| parse(&text, PolicyKind::Registry));
+    let (narrow, denying) = (identity_policy("Allow", "ecr:ListImages"), identity_policy("Deny", "ecr:*"));
+    let robot_of = |account| Caller::TeamRobot { account, name: "pay/*/ci".to_owned() };
+    let (robot, foreign) = (robot_of(account.clone()), robot_of(registry("000000000002").account));
+    for (caller, session, policy, action, expected) in [
+        (&robot, &narrow, &granted, Action::ReadManifest, true),
+        (&robot, &narrow, &granted, Action::StatBlob, true),
+        (&robot, &narrow, &widened, Action::PutManifest, false),
+        (&robot, &narrow, &by_hand, Action::ReadManifest, false),
+        (&robot, &denying, &granted, Action::ReadManifest, false),
+        (&foreign, &narrow, &granted, Action::ReadManifest, false),
+        (&user(&account), &narrow, &granted, Action::ReadManifest, false),
+    ] {
+        let permission = Permission::for_action(action, repository(&default_registry()));
+        let policies = Policies { session: Some(session), registry: Some(policy), ..Policies::default() };
+        let decision = decide_with(caller, &permission, false, &policies);
+        assert_eq!(decision.is_allowed(), expected, "{caller} {action:?}");
     }
 }
 

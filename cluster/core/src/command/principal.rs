@@ -212,6 +212,10 @@ pub enum PrincipalCommand {
     CreateRobotToken(CreateRobotToken),
     /// Gives a robot token to a team, with this policy. Needs level [`TEAMS`](crate::format_level::TEAMS).
     TransferRobotToken { id: [u8; 16], team: GrantPattern, policy: String },
+    /// Creates `successor`, and ends the token `old` at `until_ms`, or deletes it if that is `None`. Tokens that `old`
+    /// has replaced end no later. Refused if `old` is replaced already, or differs from `successor` in name, user or team,
+    /// or policy. Needs level [`ROBOT_REPLACEMENT`](crate::format_level::ROBOT_REPLACEMENT).
+    ReplaceRobotToken { old: [u8; 16], until_ms: Option<u64>, successor: CreateRobotToken },
     /// Deletes a robot token.
     RevokeRobotToken { id: [u8; 16] },
     /// Revokes the authorization token with this id, which expires at `until_ms`.
@@ -233,6 +237,7 @@ impl PrincipalCommand {
             Self::UnlinkUser { .. } | Self::BeginPasswordExpiry => format_level::PASSWORD_EXPIRY,
             Self::CreateRobotToken(ref create) if create.team.is_some() => format_level::TEAMS,
             Self::TransferRobotToken { .. } => format_level::TEAMS,
+            Self::ReplaceRobotToken { .. } => format_level::ROBOT_REPLACEMENT,
             _ => format_level::OLDEST,
         }
     }
@@ -249,6 +254,7 @@ impl PrincipalCommand {
             | Self::CreatePersonalToken(_)
             | Self::CreateAccessKey(_)
             | Self::CreateRobotToken(_) => true,
+            Self::ReplaceRobotToken { until_ms, .. } => until_ms.is_some(),
             Self::SetMembership(set) => set.membership == Membership::Member,
             _ => false,
         }
@@ -274,7 +280,9 @@ impl PrincipalCommand {
             Self::ReplacePolicy { before, text, .. } => len(before) + len(text),
             Self::CreateAccessKey(CreateAccessKey { secret, .. })
             | Self::ReencryptAccessKey { secret, .. } => secret.bytes.len(),
-            Self::CreateRobotToken(create) => create.name.len() + len(&create.policy),
+            Self::CreateRobotToken(create) | Self::ReplaceRobotToken { successor: create, .. } => {
+                create.name.len() + len(&create.policy)
+            }
             _ => 0,
         }
     }

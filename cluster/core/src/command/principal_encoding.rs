@@ -37,6 +37,8 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
     SetAccessKeyState { id, state } = SetAccessKeyState(wire::SetAccessKeyState { id, is_active: state }),
     DeleteAccessKey { id } = DeleteAccessKey(wire::DeleteAccessKey { id }),
     CreateRobotToken(create) = CreateRobotToken(create),
+    ReplaceRobotToken { old, until_ms, successor } =
+        ReplaceRobotToken(wire::ReplaceRobotToken { old, until_ms, successor }),
     RevokeRobotToken { id } = RevokeRobotToken(wire::RevokeRobotToken { id }),
     RevokeAuthorization { id, until_ms } = RevokeAuthorization(wire::RevokeAuthorization { id, until_ms }),
     CreatePersonalToken(create) = CreatePersonalToken(create),

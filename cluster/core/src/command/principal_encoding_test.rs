@@ -69,20 +69,20 @@ fn any_credential() -> impl Strategy<Value = PrincipalCommand> {
             PrincipalCommand::ReencryptAccessKey { id, previous_key_number: before_by, secret: sealed }
         }),
         any_key().prop_map(|id| PrincipalCommand::DeleteAccessKey { id }),
-        (any_owner(), any::<([u8; 16], String, [u8; 32], Option<String>, Option<u64>)>()).prop_map(
-            |(owner, (id, name, hash, policy, expires_ms))| {
+        (
+            any_owner(),
+            any::<([u8; 16], String, [u8; 32], Option<String>, Option<u64>)>(),
+            any::<Option<([u8; 16], Option<u64>)>>()
+        )
+            .prop_map(|(owner, (id, name, hash, policy, expires_ms), replaced)| {
                 let secret_hash = Redacted(hash);
-                PrincipalCommand::CreateRobotToken(CreateRobotToken {
-                    team: None,
-                    id,
-                    owner,
-                    name,
-                    secret_hash,
-                    policy,
-                    expires_ms,
-                })
-            }
-        ),
+                let successor =
+                    CreateRobotToken { team: None, id, owner, name, secret_hash, policy, expires_ms };
+                match replaced {
+                    None => PrincipalCommand::CreateRobotToken(successor),
+                    Some((old, until_ms)) => PrincipalCommand::ReplaceRobotToken { old, until_ms, successor },
+                }
+            }),
         any::<[u8; 16]>().prop_map(|id| PrincipalCommand::RevokeRobotToken { id }),
         any::<([u8; 16], u64)>()
             .prop_map(|(id, until_ms)| PrincipalCommand::RevokeAuthorization { id, until_ms }),

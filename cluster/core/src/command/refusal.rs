@@ -27,7 +27,8 @@ pub enum PrincipalRefusal {
     /// Resources of this kind must be removed first, such as the users of a group. `Password` for a root user, whose
     /// password cannot be removed.
     InUse(ResourceKind),
-    /// The policy, or the encrypted secret of the access key, has changed since the sender of the command read it.
+    /// The policy, the robot token, or the encrypted secret of the access key, has changed since the sender of the
+    /// command read it.
     Changed,
 }
 

@@ -38,8 +38,10 @@ pub struct RobotTokenRecord {
     /// `None`: the token does not expire.
     pub expires_ms: Option<u64>,
     pub created_ms: u64,
-    /// Repositories that own the token, such as `payments/*`. It can do no more than `admin` on them.
+    /// Repositories that own the token, such as `payments/*`. It can do no more than `admin` on them, and pull elsewhere.
     pub team: Option<GrantPattern>,
+    /// Whether a token with a new secret has taken its place. It works until `expires_ms`.
+    pub is_replaced: bool,
     /// `Some`: its owner made it for herself in the console. It has no policy, and never belongs to a team.
     pub personal: Option<PersonalToken>,
 }
@@ -61,6 +63,13 @@ impl RobotTokenRecord {
     /// Returns the principal in whose name the token acts. `None`: it belongs to a team.
     pub fn personal_owner(&self) -> Option<&Owner> {
         self.team.is_none().then_some(&self.owner)
+    }
+
+    /// Whether both have the same name, and belong to the same user or team.
+    pub fn is_namesake(&self, other: &Self) -> bool {
+        (&self.name, self.owner.account(), &self.team, self.personal_owner())
+            == (&other.name, other.owner.account(), &other.team, other.personal_owner())
+            && self.personal.is_some() == other.personal.is_some()
     }
 }
 
@@ -85,7 +94,7 @@ wire_field!(EncryptedSecret as (Vec<u8>, u32): |secret| (secret.bytes.clone(), s
 record!(AccessKeyRecord = AccessKey { created_ms; state = is_active } split {
     owner = (account, user), secret = (encrypted_secret, key_number)
 });
-record!(RobotTokenRecord = RobotToken { name, secret_hash, policy, expires_ms, created_ms, team, personal } split {
+record!(RobotTokenRecord = RobotToken { name, secret_hash, policy, expires_ms, created_ms, team, is_replaced, personal } split {
     owner = (account, user)
 });
 message!(PersonalToken = PersonalToken { login_index, provider, provider_generation, used_ms });

@@ -244,6 +244,7 @@ fn records_of_principals_keep_their_bytes() {
     check(&key, "010a0c3030303030303030303030311203742f411a020708200128013002");
     let token = RobotTokenRecord {
         personal: None,
+        is_replaced: false,
         team: None,
         owner: Owner::Root(account),
         name: "ci".into(),

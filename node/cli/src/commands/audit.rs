@@ -7,7 +7,9 @@ use proto::admin::audit_trail::{AuditTrail, Gap, MAX_LAST, TrailQuery};
 
 use crate::CommonArgs;
 use crate::client::{Client, ClientError};
-use crate::output::{Format, format_time, print, printable, render, render_one_of_many, warn};
+use crate::output::{
+    Format, format_time, print, printable, render, render_one_of_many, warn, warn_if_limited,
+};
 use crate::query::with_query;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,15 +66,17 @@ fn text(entry: &AuditEntry) -> String {
         (Some(robot), Some(id)) => format!("{robot} (token {id})"),
         _ => entry.principal.clone(),
     };
-    let AuditEntry { time_ms, source, action, resource, .. } = entry;
+    let AuditEntry { time_ms, source, action, .. } = entry;
+    let resource = entry.pattern.as_ref().filter(|_| entry.resource == "*").unwrap_or(&entry.resource);
     let digest = entry.digest.as_ref().map(|digest| format!("@{digest}")).unwrap_or_default();
     let place = entry
         .origin
         .as_ref()
         .map(|origin| format!(" at {}", format!("{} node {}", origin.site, origin.node).trim()))
         .unwrap_or_default();
+    let source = if source.is_empty() { String::new() } else { format!(" from {source}") };
     let line = format!(
-        "{} {decision:7} {principal} from {source}{place}: {action} {resource}{tag}{digest}{detail} ({reason})",
+        "{} {decision:7} {principal}{source}{place}: {action} {resource}{tag}{digest}{detail} ({reason})",
         format_time(*time_ms)
     );
     line.replace(char::is_control, "?") + "\n"
@@ -94,6 +98,7 @@ pub(crate) fn run(command: &Command) -> Result<String, ClientError> {
         return all_nodes(command, &client, TrailQuery { last, ..query });
     }
     let mut page: AuditPage = client.get(&format!("audit?since_ms={since_ms}"))?;
+    warn_if_limited(&page.teams);
     loop {
         if !print(&command.show(&page)) {
             return Ok(String::new());
@@ -149,6 +154,9 @@ fn all_nodes(command: &Command, client: &Client, mut query: TrailQuery) -> Resul
     let (format, mut known_gaps) = (command.options.output, Vec::new());
     loop {
         let trail = read_trail(client, query.clone())?;
+        if query.next.is_none() {
+            warn_if_limited(&trail.teams);
+        }
         let text = if command.follow {
             render_one_of_many(format, &trail, lines)
         } else {

@@ -25,7 +25,7 @@ pub struct GrantArgs {
     /// kubernetes:PROVIDER:NAMESPACE/SERVICE-ACCOUNT
     #[arg(value_name = "NAME", value_parser = target, add = crate::complete::grant_target())]
     to: Target,
-    /// pull, push (which includes pull) or admin (which includes both and deleting)
+    /// pull, push, delete or admin. Each includes those before it
     #[arg(value_name = "PERMISSION", add = crate::complete::right())]
     right: Right,
     /// A repository such as team/app, or several such as 'team/*'
@@ -73,7 +73,7 @@ enum Request {
 /// Arguments of `shoal who-can`.
 #[derive(Debug, clap::Args)]
 pub struct WhoCanArgs {
-    /// pull, push or admin
+    /// pull, push, delete or admin
     #[arg(value_name = "PERMISSION", add = crate::complete::right())]
     right: Right,
     /// The repository, such as team/app
@@ -160,6 +160,7 @@ fn verb(right: Right) -> &'static str {
     match right {
         Right::Pull => "pull from",
         Right::Push => "push to",
+        Right::Delete => "push to and delete from",
         Right::Admin => "administer",
     }
 }

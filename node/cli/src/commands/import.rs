@@ -114,7 +114,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 
 impl ImportArgs {
     fn run_pass(&self, client: &Client) -> Result<ImportInfo, ClientError> {
-        let request = IntegrationRef { registry: self.args.registry(), name: self.name.clone() };
+        let request = IntegrationRef { registry: self.args.registry(), name: self.name.clone(), team: None };
         let requested: ImportInfo = client.post("imports/run", &request)?;
         self.wait_for_pass(client, requested.now_ms)
     }

@@ -24,11 +24,11 @@ use crate::text_file::read_password;
 
 /// Subcommands that all kinds of integration have.
 #[derive(Debug, Subcommand)]
-pub enum Command<T: clap::Args> {
+pub enum Command<T: clap::Args, O: Owner = NoTeam> {
     /// List all, with their URL, the oldest pending event and the last error
     List(RegistryArgs),
     /// Show all its settings
-    Show(IntegrationArgs),
+    Show(IntegrationArgs<O>),
     /// Create it, or replace all its settings
     Set(SetArgs<T>),
     /// Change the given settings, and keep the others
@@ -42,14 +42,14 @@ pub enum Command<T: clap::Args> {
     /// Remove it
     Remove {
         #[command(flatten)]
-        integration: IntegrationArgs,
+        integration: IntegrationArgs<O>,
         #[command(flatten)]
         confirmation: Confirmation,
     },
     /// Check that the other server responds
-    Test(IntegrationArgs),
+    Test(IntegrationArgs<O>),
     /// List what was set aside after a failure, with the reasons
-    Dead(IntegrationArgs),
+    Dead(IntegrationArgs<O>),
 }
 
 #[derive(Debug, Subcommand)]
@@ -57,7 +57,7 @@ pub enum ExportCommand {
     #[command(flatten)]
     Common(Box<Command<ExportSettings>>),
     /// Compare tags, manifests, referrers and blobs with the other registry; fails if anything is missing there
-    Verify(Box<IntegrationArgs>),
+    Verify(Box<IntegrationArgs<NoTeam>>),
 }
 
 #[derive(Debug, clap::Args)]
@@ -76,12 +76,49 @@ pub struct SetArgs<T: clap::Args> {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct IntegrationArgs {
+pub struct IntegrationArgs<O: Owner> {
     /// Name, as `list` shows it
     #[arg(value_name = "NAME", add = crate::complete::integration())]
     name: String,
     #[command(flatten)]
+    owner: O,
+    #[command(flatten)]
     args: RegistryArgs,
+}
+
+impl<O: Owner> IntegrationArgs<O> {
+    /// Returns a path of the admin API with the parameters that name the integration.
+    fn path(&self, path: &str) -> String {
+        let team = self.owner.team().map(|team| ("team", team.as_str()));
+        self.args.path(path, &Vec::from_iter([("name", self.name.as_str())].into_iter().chain(team)))
+    }
+}
+
+/// Options that choose among the integrations of one name.
+pub trait Owner: clap::Args {
+    fn team(&self) -> Option<&GrantPattern>;
+}
+
+#[derive(Debug, clap::Args)]
+pub struct TeamArg {
+    /// Its team, such as 'payments/*', if several have a webhook of this name
+    #[arg(long, value_name = "TEAM", add = crate::complete::team())]
+    team: Option<GrantPattern>,
+}
+
+impl Owner for TeamArg {
+    fn team(&self) -> Option<&GrantPattern> {
+        self.team.as_ref()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct NoTeam {}
+
+impl Owner for NoTeam {
+    fn team(&self) -> Option<&GrantPattern> {
+        None
+    }
 }
 
 /// Repositories and tags that the integration covers.
@@ -241,7 +278,7 @@ pub(crate) fn run_export(command: ExportCommand) -> Result<String, ClientError> 
     match command {
         ExportCommand::Common(command) => run(*command),
         ExportCommand::Verify(export) => {
-            let IntegrationArgs { name, args } = *export;
+            let IntegrationArgs { name, args, .. } = *export;
             let verification = verification::compare(&args.client()?, &args, "exports/verify", &name)?;
             verification::report(
                 &args,
@@ -252,11 +289,11 @@ pub(crate) fn run_export(command: ExportCommand) -> Result<String, ClientError> 
     }
 }
 
-pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, ClientError> {
+pub(crate) fn run<T: IntegrationKind, O: Owner>(command: Command<T, O>) -> Result<String, ClientError> {
     let path = T::PATH;
     match command {
         Command::List(args) => args.options.get(&args.path(path, &[]), show::<T>),
-        Command::Show(IntegrationArgs { name, args }) => setting::show(&args, path, &name),
+        Command::Show(one) => one.args.options.get(&one.path(&format!("{path}/show")), setting::table),
         Command::Set(SetArgs { name, settings, selected, change, args }) => {
             let (team, settings) = (settings.team(), setting::given(settings.options(selected.into())?));
             let request = CreateIntegration { registry: args.registry(), name, settings, team };
@@ -268,13 +305,14 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
             let request = unset.request(args.registry(), &name, options)?;
             change.run(&args.options, &format!("{path}/update"), &request, show_stored)
         }
-        Command::Remove { integration: IntegrationArgs { name, args }, confirmation } => {
+        Command::Remove { integration, confirmation } => {
+            let IntegrationArgs { name, args, .. } = &integration;
             confirmation.ask_if_terminal(&format!("Remove {name}, with the events that it has not sent?"))?;
             let message = |_: &IntegrationCreated| format!("{name} is removed\n");
-            args.options.delete(&args.path(path, &[("name", &name)]), message)
+            args.options.delete(&integration.path(path), message)
         }
-        Command::Test(IntegrationArgs { name, args }) => {
-            let request = IntegrationRef { registry: args.registry(), name };
+        Command::Test(IntegrationArgs { name, owner, args }) => {
+            let request = IntegrationRef { registry: args.registry(), name, team: owner.team().cloned() };
             let tested: IntegrationTest = args.client()?.post(&format!("{path}/test"), &request)?;
             match &tested.failure {
                 Some(message) => {
@@ -284,9 +322,7 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
                 None => Ok(render(args.options.output, &tested, |_| "it responds\n".to_owned())),
             }
         }
-        Command::Dead(IntegrationArgs { name, args }) => {
-            args.options.get(&args.path(&format!("{path}/dead"), &[("name", &name)]), show_dead)
-        }
+        Command::Dead(one) => one.args.options.get(&one.path(&format!("{path}/dead")), show_dead),
     }
 }
 

@@ -170,7 +170,7 @@ pub enum Command {
     Prefetch(prefetch::Command),
     /// Notify other programs of changes
     #[command(subcommand)]
-    Webhook(integration::Command<integration::WebhookSettings>),
+    Webhook(integration::Command<integration::WebhookSettings, integration::TeamArg>),
     /// Move another registry into this one, or mirror a part of it
     #[command(subcommand)]
     Import(import::Command),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Subcommand;
-use proto::admin::iam::{IamCall, RobotGrant, RobotToken, RobotTokenInfo, RobotTokens};
+use proto::admin::iam::{IamCall, ReplacedRobotToken, RobotGrant, RobotToken, RobotTokenInfo, RobotTokens};
 use proto::day::Day;
 use proto::grant::{Grant, GrantPattern, Right};
 
@@ -63,14 +63,22 @@ pub struct RightsArgs {
     /// Allow pushes to these repositories, and pulls from them. Can be given several times
     #[arg(long, value_name = "REPOSITORIES", add = crate::complete::repository())]
     push: Vec<GrantPattern>,
-    /// Allow everything in these repositories, deleting included. Can be given several times
+    /// Allow deleting images in these repositories, and pushes and pulls. Can be given several times
+    #[arg(long, value_name = "REPOSITORIES", add = crate::complete::repository())]
+    delete: Vec<GrantPattern>,
+    /// Allow everything in these repositories. Can be given several times
     #[arg(long, value_name = "REPOSITORIES", add = crate::complete::repository())]
     admin: Vec<GrantPattern>,
 }
 
 impl RightsArgs {
     fn into_grants(self) -> Vec<RobotGrant> {
-        let rights = [(Right::Pull, self.pull), (Right::Push, self.push), (Right::Admin, self.admin)];
+        let rights = [
+            (Right::Pull, self.pull),
+            (Right::Push, self.push),
+            (Right::Delete, self.delete),
+            (Right::Admin, self.admin),
+        ];
         let grants = |(right, all): (Right, Vec<_>)| {
             all.into_iter().map(move |repositories| RobotGrant { right, repositories })
         };
@@ -89,8 +97,14 @@ pub struct CreateArgs {
     #[arg(long, value_name = "TEAM", conflicts_with_all = ["of", "policy"], add = crate::complete::team())]
     team: Option<GrantPattern>,
     /// File with an IAM policy, instead of these permissions
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["pull", "push", "admin"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["pull", "push", "delete", "admin", "replace"])]
     policy: Option<PathBuf>,
+    /// Give the robot of this name or id a new login, and end its old one. It keeps its permissions and the length of its life
+    #[arg(long)]
+    replace: bool,
+    /// With --replace: time for which the old login still works, such as 24h [default: it ends now]
+    #[arg(long, requires = "replace", value_parser = humantime::parse_duration, value_name = "TIME")]
+    overlap: Option<Duration>,
     /// Last day on which the token is valid (UTC), such as 2027-03-01
     #[arg(long, value_name = "DAY", conflicts_with = "ttl")]
     until: Option<Day>,
@@ -134,7 +148,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 }
 
 fn create(args: CreateArgs) -> Result<String, ClientError> {
-    let CreateArgs { name, rights, team, policy, until, ttl, pull_secret: hosts, owner } = args;
+    let CreateArgs { name, rights, team, policy, replace, overlap, until, ttl, pull_secret: hosts, owner } =
+        args;
     let OwnerArgs { of: user, account } = owner;
     let policy = policy.as_deref().map(read_json).transpose()?;
     let ttl_seconds = match until {
@@ -144,18 +159,34 @@ fn create(args: CreateArgs) -> Result<String, ClientError> {
     let grants = rights.into_grants();
     let connection = account.connection()?;
     let owner = user.clone().unwrap_or_else(|| connection.user.clone());
-    if policy.is_none() && grants.is_empty() && team.is_none() {
+    if !replace && policy.is_none() && grants.is_empty() && team.is_none() {
         warn(&format!(
             "warning: this token has all permissions of {owner} on images; limit it with --pull or --push"
         ));
     }
 
-    let call = IamCall::CreateRobotToken { user, team, name: name.clone(), policy, grants, ttl_seconds };
-    if !hosts.is_empty() {
-        let secret = pull_secret::secret(&name, &hosts, &account.call(&call)?);
-        return Ok(render(account.options.output, &secret, to_yaml));
+    let (format, host) = (account.options.output, connection.urls[0].host());
+    let as_secret = |name, token| Ok(render(format, &pull_secret::secret(name, &hosts, token), to_yaml));
+    if replace {
+        let overlap_seconds = overlap.map(|overlap| overlap.as_secs());
+        let call = IamCall::ReplaceRobotToken { user, team, id: name, grants, overlap_seconds, ttl_seconds };
+        let new: ReplacedRobotToken = account.call(&call)?;
+        let end = new
+            .replaced_until_ms
+            .map_or("is revoked".to_owned(), |ms| format!("ends at {}", format_time(ms)));
+        warn(&format!("note: the user name is new too; the old token {} {end}", new.replaced_id));
+        if !hosts.is_empty() {
+            return as_secret(&new.name, &new.token);
+        }
+        return Ok(render(format, &new, |new| show(&new.token, &owner, host)));
     }
-    account.show(&call, |token: &RobotToken| show(token, &owner, connection.urls[0].host()))
+    let call = IamCall::CreateRobotToken { user, team, name: name.clone(), policy, grants, ttl_seconds };
+    let token: RobotToken = account.call(&call)?;
+    token.warning.iter().for_each(|warning| warn(&format!("warning: {warning}")));
+    if !hosts.is_empty() {
+        return as_secret(&name, &token);
+    }
+    Ok(render(format, &token, |token| show(token, &owner, host)))
 }
 
 fn seconds_until_end_of(day: Day) -> Result<u64, ClientError> {
@@ -185,6 +216,8 @@ pub(super) fn list(tokens: &[RobotTokenInfo], shows_users: bool) -> String {
     let row = |token: &RobotTokenInfo| {
         let ends = match token.expires_ms {
             None => "never".to_owned(),
+            Some(_) if token.is_expired && token.is_replaced => "replaced".to_owned(),
+            Some(ms) if token.is_replaced => format!("{} (replaced)", format_time(ms)),
             Some(_) if token.is_expired => "expired".to_owned(),
             Some(ms) => format_time(ms),
         };

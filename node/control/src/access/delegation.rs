@@ -51,10 +51,13 @@ impl<'a> Delegation<'a> {
 
     /// Whether the caller administers the repositories, and no Deny limits its own use of `right` there.
     pub(crate) fn may_give(&self, right: Right, repositories: &GrantPattern) -> Result<bool> {
-        let registry = self.registry();
+        Ok(self.covers(repositories.as_str()) && !self.is_limited(right, repositories)?)
+    }
+
+    /// Whether a Deny could keep the caller from using `right` on one of the repositories.
+    pub(crate) fn is_limited(&self, right: Right, repositories: &GrantPattern) -> Result<bool> {
         let reader = self.control.metadata.read_local()?;
-        Ok(self.covers(repositories.as_str())
-            && !delegation::is_limited(&reader, self.actor.caller(), &registry, right, repositories)?)
+        Ok(delegation::is_limited(&reader, self.actor.caller(), &self.registry(), right, repositories)?)
     }
 
     /// Whether the caller may change the settings of all repositories of a pattern. False if it is none.
@@ -125,6 +128,11 @@ impl<'a> Delegation<'a> {
     }
 }
 
+/// Whether a caller means an existing `team` by this name: `payments` also stands for `payments/*`.
+pub(crate) fn is_named(team: &GrantPattern, name: &GrantPattern) -> bool {
+    team == name || team.as_str().strip_suffix("/*") == Some(name.as_str())
+}
+
 /// The repositories that a report about the cluster includes for its reader.
 #[derive(Clone, Debug)]
 pub(crate) enum ReportScope {
@@ -142,9 +150,18 @@ impl ReportScope {
             actor.require_on_cluster(action)?;
             return Ok(Self::All);
         }
-        // A Deny still applies.
-        delegation.require(action, &delegation.registry(), true)?;
-        control.refuse_on_limited_edge()?;
+        let registry = delegation.registry();
+        Self::of_lead(delegation, action, &registry)
+    }
+
+    /// Returns the teams of a lead who lacks the permission for the whole report. A Deny of it still applies.
+    pub(crate) fn of_lead(
+        delegation: Delegation<'_>,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+    ) -> Result<Self> {
+        delegation.require(action, resource, true)?;
+        delegation.control.refuse_on_limited_edge()?;
         Ok(Self::Teams(delegation.account, delegation.patterns))
     }
 

@@ -92,12 +92,13 @@ fn bounded(mut entry: AuditEntry) -> AuditEntry {
         request_id,
         robot,
         robot_id,
+        pattern,
         tag,
         detail,
         digest,
         ..
     } = &mut entry;
-    let optional = [robot, robot_id, tag, detail, digest].into_iter().flatten();
+    let optional = [robot, robot_id, pattern, tag, detail, digest].into_iter().flatten();
     for text in [principal, source, action, resource, reason, request_id].into_iter().chain(optional) {
         if let Some((end, _)) = text.char_indices().nth(MAX_TEXT_LENGTH) {
             text.replace_range(end.., "…");

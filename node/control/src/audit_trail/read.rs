@@ -17,9 +17,11 @@ use macros::boxed;
 use proto::admin::audit::{AuditEntry, EntryOrigin};
 use proto::admin::audit_trail::{AuditTrail, Gap, ImagePulls, MAX_LAST, Puller, PullsQuery, TrailQuery};
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::identity::NodeId;
 use proto::name::Reference;
 use runtime::telemetry::audit_files::{Position, parse_position};
+use runtime::telemetry::audit_scope::AuditScope;
 use runtime::telemetry::audit_search::{Found, Pullers, Search};
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +29,8 @@ use super::Trail;
 use super::copies::CopyLabel;
 use super::from_edges::site_name;
 use super::gaps::{self, Remains, gap};
+use crate::access::audit::{audit_scope, visible};
+use crate::access::delegation::ReportScope;
 use crate::names::parse_image_reference;
 use crate::report_protocol::{Topic, call};
 use crate::{Control, Error, Result};
@@ -42,6 +46,9 @@ pub(super) struct Request {
     search: Search,
     /// Id of the node whose copy is searched. `None`: the receiver's own logs.
     copy_of: Option<u64>,
+    /// Older releases ignore it, so the sender filters the answers again.
+    #[serde(default)]
+    scope: Option<AuditScope>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -68,7 +75,7 @@ impl Trail {
             .map_or_else(|| self.files(), |origin| self.copies.files(origin));
         let found = request
             .search
-            .run(&files)
+            .run(&files, request.scope.as_ref())
             .inspect_err(|error| tracing::warn!(%error, "cannot read an audit log"))
             .ok()?;
         let copies = self.copies.list().into_iter().map(|(_, label)| label).collect();
@@ -89,6 +96,7 @@ impl Trail {
     async fn search_all(
         &self,
         control: &Control,
+        scope: Option<&AuditScope>,
         search: &(dyn Fn(NodeId, bool) -> Search + Sync),
     ) -> Result<(Vec<Source>, Vec<Gap>)> {
         let (nodes, this) = (state::node::nodes(&control.metadata.read_local()?)?, control.this_node());
@@ -99,11 +107,12 @@ impl Trail {
             asked.map(|(node, record)| (*node, site_name(record))).collect();
         let source =
             |node, found| Source { node, site: sites.get(&node).cloned().unwrap_or_default(), found };
-        let answers =
-            join_all(sites.keys().map(|node| {
-                self.ask(control, *node, Request { search: search(*node, false), copy_of: None })
-            }))
-            .await;
+        let request = &|node, copy_of: Option<u64>| Request {
+            search: search(node, copy_of.is_some()),
+            copy_of,
+            scope: scope.cloned(),
+        };
+        let answers = join_all(sites.keys().map(|node| self.ask(control, *node, request(*node, None)))).await;
 
         // For each origin, the most complete copy and its holder.
         let mut lost: BTreeMap<NodeId, Option<(CopyLabel, NodeId)>> =
@@ -130,9 +139,7 @@ impl Trail {
         sources.iter().for_each(|source| _ = lost.remove(&source.node));
         let copies = lost.into_iter().map(|(origin, best)| async move {
             let Some((CopyLabel { complete_ms, site, .. }, holder)) = best else { return (origin, None) };
-            let answer = self
-                .ask(control, holder, Request { search: search(origin, true), copy_of: Some(origin.get()) })
-                .await;
+            let answer = self.ask(control, holder, request(origin, Some(origin.get()))).await;
             (
                 origin,
                 answer.map(|answer| {
@@ -172,7 +179,7 @@ fn cut_search(Source { node, .. }: &Source) -> Gap {
 /// Also works without a quorum.
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: TrailQuery, trail: Trail) -> Result<AuditTrail> {
-    actor.require_on_cluster(Action::ReadAudit)?;
+    let scope = ReportScope::of(control, actor, Action::ReadAudit)?;
     if query.last.is_some_and(|last| !(1..=MAX_LAST).contains(&last) || query.next.is_some()) {
         return Err(Error::Invalid(format!(
             "last: use 1 to {MAX_LAST}, and leave it out together with `next`"
@@ -186,20 +193,23 @@ pub async fn list(control: &Control, actor: &Actor, query: TrailQuery, trail: Tr
         Some(count) => Search::Newest(query.clone(), count),
         None => Search::After(query.clone(), cursor.get(&node).copied()),
     };
-    let (sources, missing) = trail.search_all(control, &search).await?;
+    let (sources, missing) = trail.search_all(control, audit_scope(&scope).as_ref(), &search).await?;
     cursor.extend(sources.iter().map(|source| (source.node, source.found.ends)));
     let more = sources.iter().any(|source| source.found.more);
-    let mut entries = merge(sources);
+    let mut entries = visible(&scope, actor, merge(sources), query.text.as_deref());
     entries.truncate(query.last.unwrap_or(usize::MAX));
-    Ok(AuditTrail { entries, missing, next: cursor_text(&cursor), more })
+    Ok(AuditTrail { entries, missing, next: cursor_text(&cursor), more, teams: scope.teams() })
 }
 
 /// Lists who pulled an image or one of its platforms.
 #[boxed]
 pub async fn pulls(control: &Control, actor: &Actor, query: PullsQuery, trail: Trail) -> Result<ImagePulls> {
-    actor.require_on_cluster(Action::ReadAudit)?;
+    let scope = ReportScope::of(control, actor, Action::ReadAudit)?;
     let (name, reference) = parse_image_reference(&query.image)?;
     let repository = control.repository(query.registry.as_deref(), name)?;
+    if !scope.filter(actor, Ecr::DescribeRepositories)(&repository) {
+        actor.require_on_cluster(Action::ReadAudit)?;
+    }
     let digest = match reference {
         Reference::Digest(digest) => digest,
         Reference::Tag(tag) => {
@@ -211,7 +221,12 @@ pub async fn pulls(control: &Control, actor: &Actor, query: PullsQuery, trail: T
     let parts = parts(&control.metadata.read_local()?, &repository, &digest)?;
     let digests = parts.iter().flatten().chain([&digest]).map(ToString::to_string).collect();
     let search = Search::Pulls { resource: pulled_resource(&repository), digests, since_ms: query.since_ms };
-    let (pullers, mut missing) = find_pullers(control, &trail, search).await?;
+    let (mut pullers, mut missing) = find_pullers(control, &trail, search).await?;
+    if let ReportScope::Teams(..) = scope {
+        let mut by_site = Pullers::default();
+        by_site.extend(pullers.into_iter().map(|puller| Puller { address: String::new(), ..puller }));
+        pullers = by_site.into_vec();
+    }
     let text = "the repository does not have this manifest: if it was an index, ask for its platforms too"
         .to_owned();
     missing.extend(parts.is_none().then(|| Gap { kind: "search-cut".to_owned(), text, ..Gap::default() }));
@@ -225,7 +240,7 @@ pub(crate) async fn find_pullers(
     search: Search,
 ) -> Result<(Vec<Puller>, Vec<Gap>)> {
     let ((sources, missing), mut pullers) =
-        (trail.search_all(control, &|_, _| search.clone()).await?, Pullers::default());
+        (trail.search_all(control, None, &|_, _| search.clone()).await?, Pullers::default());
     for Source { node, site, found } in sources {
         let site = if site.is_empty() { format!("node {node}") } else { site };
         pullers.extend(found.pullers.into_iter().map(|puller| {

@@ -36,6 +36,10 @@ impl Setting for Gate {
         field("exception", "/exceptions").shown_as(Format::With(exception)),
     ]];
 
+    fn pattern<'a>(&'a self, id: &'a DocumentId) -> Option<&'a str> {
+        Some(id.as_str())
+    }
+
     fn compared(&self, _: &DocumentId) -> Value {
         let mut gate = Gate { uses_roles: false, ..self.clone() };
         if let Some(scan) = gate.scan.as_mut().filter(|scan| scan.severity.is_some()) {

@@ -1,5 +1,5 @@
 //! Copies images between repositories, and protects images and repositories
-//! from deletion. Copying needs the permissions to pull and to push, protection needs the permission to delete.
+//! from deletion. Copying needs the permissions to pull and to push, protection needs the action that deletes.
 
 mod about;
 pub mod batch;
@@ -271,7 +271,8 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
     let (name, reference) = parse_image_name(&request.target)?;
     let repository = control.repository(request.registry.as_deref(), name)?;
     let action = if reference.is_some() { Ecr::BatchDeleteImage } else { Ecr::DeleteRepository };
-    actor.require(action, &repository)?;
+    let protector = actor.changing_protection();
+    protector.require(action, &repository)?;
     let digest = match reference {
         // Archived images can be protected, too.
         Some(Reference::Tag(tag)) => {
@@ -294,7 +295,7 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
     };
     if let Some(digest) = &digest {
         let tags = state::tag::tags_of_manifest(&control.metadata.read().await?, &repository, digest)?;
-        actor.require_each_tag(action, &repository, &tags)?;
+        protector.require_each_tag(action, &repository, &tags)?;
     }
     let until_ms = match request.days {
         None => Some(u64::MAX),

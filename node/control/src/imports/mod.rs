@@ -31,7 +31,6 @@ use proto::admin::imports::{
     ImportInfo, ImportPreview, Imports, NewImport, PageRequest, PolicyImport, PolicyReport, RefusedImages,
     Verification,
 };
-use proto::admin::integration::IntegrationRef;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::import::Import;
@@ -42,7 +41,7 @@ use store::cache_rule::is_of_cache;
 use store::credential::StoredCredential;
 use upstream::Server;
 
-use crate::documents::{Fields, Format, Setting, field};
+use crate::documents::{Fields, Format, Setting, SettingQuery, field};
 use crate::integrations::{FILTER_FIELDS, RegistryQuery, check_credential, check_registry, parse_name};
 use crate::job_run::info::job_document;
 use crate::{Control, Error, Result, credentials, records};
@@ -203,7 +202,7 @@ async fn request_pass(control: &Control, registry: &RegistryId, name: &DocumentI
 
 /// Starts a pass now, or after the one that is running.
 #[boxed]
-pub async fn run(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<ImportInfo> {
+pub async fn run(control: &Control, actor: &Actor, request: SettingQuery) -> Result<ImportInfo> {
     let (registry, name, settings) = find(control, actor, request.registry.as_deref(), &request.name).await?;
     let now_ms = time_before_pass(control).await?;
     if !request_pass(control, &registry, &name).await? {
@@ -216,7 +215,7 @@ pub async fn run(control: &Control, actor: &Actor, request: IntegrationRef) -> R
 
 /// Removes an import with its records and its own credential. The images stay.
 #[boxed]
-pub async fn remove(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<ImportInfo> {
+pub async fn remove(control: &Control, actor: &Actor, request: SettingQuery) -> Result<ImportInfo> {
     let (registry, name, settings) = find(control, actor, request.registry.as_deref(), &request.name).await?;
     let removed = describe(control, &registry, &name, settings).await?;
     let documents = control.documents(actor, &registry);
@@ -234,7 +233,7 @@ pub async fn remove(control: &Control, actor: &Actor, request: IntegrationRef) -
 }
 
 #[boxed]
-pub async fn refused(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<RefusedImages> {
+pub async fn refused(control: &Control, actor: &Actor, request: SettingQuery) -> Result<RefusedImages> {
     let (registry, name, _) = find(control, actor, request.registry.as_deref(), &request.name).await?;
     Ok(Status { metadata: &control.metadata, registry: &registry, name: &name }.failures()?)
 }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::manager::Manager;
 use super::settings::IntegrationSettings;
-use super::{NOT_FOUND, authorize, parse_name};
+use super::{NOT_FOUND, authorize, names, parse_id, webhook_ids};
 use crate::documents::{Edit, Members, Mode, retry};
 use crate::{Control, Error, Result, unmatched};
 
@@ -24,7 +24,7 @@ pub async fn show<T: IntegrationSettings>(
     // As in the list, the URL is the only encrypted field that is shown.
     let settings = T::from_stored(control, (&registry, &id), edit.present.take().ok_or(NOT_FOUND)?).await;
     edit.compared["url"] = serde_json::json!(settings)["url"].take();
-    Ok(edit.show())
+    Ok(ShownSetting { name: webhook_ids::name_of(&id).to_owned(), ..edit.show() })
 }
 
 /// Creates an integration, or replaces its settings.
@@ -37,12 +37,13 @@ pub async fn set<T: IntegrationSettings>(
     let CreateIntegration { registry, name, settings, team } = request;
     let actor = &actor.with_detail(&name);
     let manager = Manager::authorize(control, actor, registry.as_deref(), T::IS_FOR_TEAMS)?;
-    let (id, documents) = (parse_name(&name)?, control.documents(actor, &manager.registry).in_mode(mode));
+    let name = parse_id::<T>(&name, team.as_ref())?;
+    let documents = control.documents(actor, &manager.registry).in_mode(mode);
     control.refuse_on_edge()?;
-    if team.is_some() && !T::IS_FOR_TEAMS {
-        return Err(Error::invalid("only webhooks can belong to a team"));
-    }
     retry(|| async {
+        let (all, selection) =
+            (names::teams_of_all::<T>(&manager).await?, settings.clone().selection().clone());
+        let id = names::for_set(&manager, &all, &name, (team.as_ref(), selection)).await?;
         let mut edit = documents.edit::<T::Stored>(&id).await?;
         let mut unreadable = None;
         if let Some(present) = &edit.present {
@@ -79,10 +80,14 @@ pub async fn update<T: IntegrationSettings>(
     }
     let actor = &actor.with_detail(&update.name);
     let manager = Manager::authorize(control, actor, update.registry.as_deref(), T::IS_FOR_TEAMS)?;
-    let (id, documents) =
-        (parse_name(&update.name)?, control.documents(actor, &manager.registry).in_mode(mode));
+    let name = parse_id::<T>(&update.name, None)?;
+    let team =
+        update.changes.get("team").and_then(|team| team.as_str()?.parse().ok()).filter(|_| T::IS_FOR_TEAMS);
+    let documents = control.documents(actor, &manager.registry).in_mode(mode);
     control.refuse_on_edge()?;
     retry(|| async {
+        let id =
+            names::for_update(&manager, &names::teams_of_all::<T>(&manager).await?, &name, team.as_ref())?;
         let mut edit = documents.edit::<T::Stored>(&id).await?;
         let present = edit.present.as_ref().ok_or(NOT_FOUND)?;
         if !manager.manages(T::team(present)) {

@@ -6,6 +6,7 @@ pub(crate) mod export;
 pub(crate) mod exporter;
 pub(crate) mod external_scan;
 mod manager;
+mod names;
 pub(crate) mod receiver;
 pub(crate) mod scanner;
 mod settings;
@@ -14,6 +15,7 @@ pub(crate) mod signing;
 pub mod signing_rules;
 mod slack;
 pub(crate) mod webhook;
+mod webhook_ids;
 pub mod webhook_urls;
 
 use crate::dead_letter;
@@ -85,7 +87,7 @@ fn describe_integration<T: IntegrationSettings>(
     let waits = state::event::events_of_registry(reader, registry, record.last_event, 1)?;
     let failed = record.ended.last().filter(|ended| record.failures > 0 && ended.outcome == Outcome::Failed);
     Ok(Some(Integration {
-        name: name.to_string(),
+        name: webhook_ids::name_of(&name).to_owned(),
         settings,
         job: job.to_string(),
         waits_since_ms: waits.items.first().map(|(_, event)| event.time_ms),
@@ -104,22 +106,26 @@ pub(crate) fn parse_name(text: &str) -> Result<DocumentId> {
     text.parse().map_err(Error::invalid)
 }
 
-/// Returns the registry and the name in the request. Fails unless the caller may configure the integration.
+/// Returns the registry and the id of the integration in the request. Fails unless the caller may configure it.
 async fn authorize<T: IntegrationSettings>(
     control: &Control,
     actor: &Actor,
-    integration: IntegrationRef,
+    IntegrationRef { registry, name, team }: IntegrationRef,
 ) -> Result<(RegistryId, DocumentId)> {
-    let actor = &actor.with_detail(&integration.name);
-    let manager = Manager::authorize(control, actor, integration.registry.as_deref(), T::IS_FOR_TEAMS)?;
-    let id = parse_name(&integration.name)?;
-    if manager.is_lead() {
-        let stored = control.documents(actor, &manager.registry).find::<T::Stored>(&id).await?;
-        if !manager.manages(T::team(&stored.ok_or(NOT_FOUND)?.value)) {
-            return Err(manager.refuse(NOT_FOUND));
-        }
-    }
+    let actor = &actor.with_detail(&name);
+    let manager = Manager::authorize(control, actor, registry.as_deref(), T::IS_FOR_TEAMS)?;
+    let (name, all) = (parse_id::<T>(&name, team.as_ref())?, names::teams_of_all::<T>(&manager).await?);
+    let id = names::find(&manager, &all, &name, team.as_ref())?;
     Ok((manager.registry, id))
+}
+
+/// Parses the name in a request. That of a webhook can also be its id.
+fn parse_id<T: IntegrationSettings>(name: &str, team: Option<&GrantPattern>) -> Result<DocumentId> {
+    match (T::IS_FOR_TEAMS, team) {
+        (true, _) => webhook_ids::parse(name),
+        (false, None) => parse_name(name),
+        (false, Some(_)) => Err(Error::invalid("only webhooks can belong to a team")),
+    }
 }
 
 const NOT_FOUND: Error = Error::NotFound("there is no integration with this name: `list` shows all");
@@ -168,7 +174,7 @@ pub async fn verify_export(control: &Control, actor: &Actor, request: PageReques
     let (registry, id) = authorize::<Export>(
         control,
         actor,
-        IntegrationRef { registry: request.registry, name: request.name },
+        IntegrationRef { registry: request.registry, name: request.name, team: None },
     )
     .await?;
     control.refuse_on_edge()?;

@@ -74,6 +74,10 @@ impl Setting for StoredWebhook {
     const MAX_COUNT: usize = MAX_INTEGRATIONS;
     const FIELDS: Fields = &[WEBHOOK_FIELDS, FILTER_FIELDS];
 
+    fn pattern<'a>(&'a self, _: &'a DocumentId) -> Option<&'a str> {
+        self.team.as_ref().map(GrantPattern::as_str)
+    }
+
     fn compared(&self, _: &DocumentId) -> Value {
         let authorization = self.authorization.as_ref().map(|_| "(encrypted)".to_owned());
         compared_webhook(&Webhook { authorization, ..self.webhook.clone() }, self.team.as_ref())

@@ -31,6 +31,10 @@ impl Setting for PatternPolicy {
     const MAX_COUNT: usize = 100;
     const FIELDS: Fields = JSON_FIELDS;
 
+    fn pattern<'a>(&'a self, id: &'a DocumentId) -> Option<&'a str> {
+        Some(id.as_str())
+    }
+
     fn compared(&self, _: &DocumentId) -> serde_json::Value {
         compared(&self.0)
     }
@@ -102,6 +106,7 @@ fn authorize(
     registry: &RegistryId,
     pattern: &str,
 ) -> Result<()> {
+    let actor = &actor.about(&registry.account, pattern);
     let delegation = Delegation::of(control, actor, &registry.account)?;
     delegation.require(action, registry, delegation.administers(pattern)?)
 }

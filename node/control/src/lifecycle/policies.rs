@@ -80,7 +80,9 @@ pub(crate) async fn difference_to(
 }
 
 fn record_change(actor: &Actor, RepositoryId { registry, name }: &RepositoryId, difference: &Difference) {
-    actor.record_change(&format!("lifecycle policy {name} in {registry}"), difference);
+    actor
+        .about(&registry.account, name.as_str())
+        .record_change(&format!("lifecycle policy {name} in {registry}"), difference);
 }
 
 /// The repositories that get a policy.

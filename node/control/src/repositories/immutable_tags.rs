@@ -32,6 +32,10 @@ impl Setting for ImmutableTags {
     const MAX_COUNT: usize = MAX_PATTERNS;
     const FIELDS: Fields = JSON_FIELDS;
 
+    fn pattern<'a>(&'a self, id: &'a DocumentId) -> Option<&'a str> {
+        Some(id.as_str())
+    }
+
     fn compared(&self, _: &DocumentId) -> Value {
         let tags = if self.tags.is_empty() { json!(["*"]) } else { json!(self.tags) };
         json!({"tag": tags, "all-regions": self.all_regions})
@@ -73,7 +77,9 @@ pub async fn set_of_repository(
     drop(reader);
     if mode == Mode::Store {
         settings::set_mutability(control, actor, &id, new).await?;
-        actor.record_change(&format!("tag mutability {} in {}", id.name, id.registry), &difference);
+        actor
+            .about(&id.registry.account, id.name.as_str())
+            .record_change(&format!("tag mutability {} in {}", id.name, id.registry), &difference);
     }
     let result = repository_info(&control.metadata.read().await?, &id)?.ok_or(Error::NoRepository)?;
     Ok(Changed { result, difference })
@@ -177,6 +183,7 @@ async fn authorize(
     for_all: bool,
 ) -> Result<(RegistryId, DocumentId)> {
     let registry = control.registry_id(registry)?;
+    let actor = &actor.about(&registry.account, pattern.as_str());
     let delegation = Delegation::of(control, actor, &registry.account)?;
     let is_delegated = delegation.administers(pattern.as_str())?;
     delegation.require(ACTION, &registry, is_delegated)?;

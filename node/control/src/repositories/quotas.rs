@@ -39,6 +39,10 @@ impl Setting for QuotaLimit {
     const NOUN: &'static str = "quota";
     const FIELDS: Fields = JSON_FIELDS;
 
+    fn pattern<'a>(&'a self, id: &'a DocumentId) -> Option<&'a str> {
+        id.as_str().split_once('/').map(|(_, repositories)| repositories)
+    }
+
     fn compared(&self, id: &DocumentId) -> Value {
         let quota = id.as_str().split('/').next().and_then(|name| name.parse::<Quota>().ok());
         json!({"limit": quota.map_or_else(|| self.0.to_string(), |quota| quota.format_exactly(self.0))})

@@ -144,7 +144,9 @@ pub async fn set(control: &Control, actor: &Actor, request: ScanOnPush) -> Resul
 async fn set_pattern(control: &Control, actor: &Actor, request: &ScanOnPush) -> Result<()> {
     let (pattern, action) = (&request.repositories, Ecr::PutRegistryScanningConfiguration);
     let registry = control.registry_id(request.registry.as_deref())?;
-    let delegation = Delegation::of(control, actor, &registry.account)?;
+    // Only for the decision: the entry about the changed document has the patterns of all teams.
+    let of_pattern = actor.about(&registry.account, pattern);
+    let delegation = Delegation::of(control, &of_pattern, &registry.account)?;
     // A filter without `*` matches a part of any name.
     let is_delegated = pattern.contains('*') && delegation.administers(pattern)?;
     delegation.require(action, &registry, is_delegated)?;

@@ -139,7 +139,12 @@ impl AuditLog {
             Some(next) => parse_position(next).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?,
             None => (since_ms, 0),
         };
-        let mut page = AuditPage { entries: Vec::new(), next: format!("{from}.{offset}"), more: false };
+        let mut page = AuditPage {
+            entries: Vec::new(),
+            next: format!("{from}.{offset}"),
+            more: false,
+            teams: Vec::new(),
+        };
         let mut bytes_read = 0;
         let file_times = file_times(&self.directory)?;
         // A file holds the entries up to the creation time of the next file.

@@ -10,6 +10,7 @@ use proto::admin::audit_trail::{MAX_LAST, Puller, TrailQuery};
 use serde::{Deserialize, Serialize};
 
 use super::audit_files::{LogFiles, Position};
+use super::audit_scope::AuditScope;
 use super::pull_log::REPEAT_INTERVAL;
 
 /// Bytes of each log that one page covers.
@@ -53,8 +54,8 @@ impl Search {
         Duration::from_secs(if matches!(self, Self::Pulls { .. }) { 10 } else { 2 })
     }
 
-    /// Blocks.
-    pub fn run(&self, logs: &[LogFiles; 2]) -> io::Result<Found> {
+    /// With a `scope`, finds only the entries that a lead sees. Blocks.
+    pub fn run(&self, logs: &[LogFiles; 2], scope: Option<&AuditScope>) -> io::Result<Found> {
         let (mut found, deadline) = (Found::default(), Instant::now() + self.time_limit());
         for (index, log) in logs.iter().enumerate() {
             let end = log.end()?;
@@ -64,7 +65,7 @@ impl Search {
                 Self::Newest(query, count) => {
                     let enough = found.entries.len() + MAX_LAST.min(*count);
                     log.visit_backwards(end, query.since_ms, |line| {
-                        found.entries.extend(matching(query, line));
+                        found.entries.extend(matching(query, scope, line));
                         found.is_cut |= Instant::now() > deadline;
                         stop_if(found.is_cut || found.entries.len() >= enough)
                     })?;
@@ -76,7 +77,12 @@ impl Search {
                     found.ends[index] = lines.as_ref().map_or(from, |lines| lines.end());
                     found.more |= lines.is_some() && found.ends[index] < end;
                     found.entries.extend(
-                        lines.unwrap_or_default().text.lines().rev().filter_map(|line| matching(query, line)),
+                        lines
+                            .unwrap_or_default()
+                            .text
+                            .lines()
+                            .rev()
+                            .filter_map(|line| matching(query, scope, line)),
                     );
                 }
                 Self::Pulls { resource, digests, since_ms } if index == 1 => {
@@ -115,12 +121,15 @@ fn pulled_digest(line: &str) -> Option<&str> {
     line.rsplit_once(DIGEST_FIELD)?.1.split('"').next()
 }
 
-fn matching(query: &TrailQuery, line: &str) -> Option<AuditEntry> {
+fn matching(query: &TrailQuery, scope: Option<&AuditScope>, line: &str) -> Option<AuditEntry> {
     let lacks = |text: &String| !line.to_lowercase().contains(&text.to_lowercase());
     if (!query.pulls && line.contains(DIGEST_FIELD)) || query.text.as_ref().is_some_and(lacks) {
         return None;
     }
-    let entry: AuditEntry = serde_json::from_str(line).ok()?;
+    let mut entry: AuditEntry = serde_json::from_str(line).ok()?;
+    if let Some(scope) = scope {
+        entry = scope.show(entry, query.text.as_deref())?;
+    }
     let is_caller = |arn: &String| *arn == entry.principal || entry.robot.as_ref() == Some(arn);
     (entry.time_ms >= query.since_ms
         && !(query.denied && entry.is_allowed)

@@ -11,6 +11,7 @@ fn entry(number: u64) -> AuditEntry {
         source: "127.0.0.1".to_owned(),
         action: "ecr:PutImage".to_owned(),
         resource: "*".to_owned(),
+        pattern: None,
         tag: None,
         detail: None,
         changes: Vec::new(),

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod audit_files;
+pub mod audit_scope;
 pub mod audit_search;
 pub mod edge_metrics;
 pub mod log;

@@ -43,6 +43,6 @@ pub(super) fn may_list(
                 && actor.may(Ecr::CreatePullThroughCacheRule, registry)?
         }
         Topic::Quotas | Topic::Recalls | Topic::Backups => actor.may_on_cluster(Action::ManageCluster)?,
-        Topic::Audit => actor.may_on_cluster(Action::ReadAudit)?,
+        Topic::Audit => actor.may_on_cluster(Action::ReadAudit)? || is_lead()?,
     })
 }

@@ -131,6 +131,21 @@ pub struct RobotToken {
     /// Team that owns the token, such as `payments/*`. Absent: a user owns it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<GrantPattern>,
+    /// Present if its owner has another token of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// New robot token that has taken the place of another one.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ReplacedRobotToken {
+    #[serde(flatten)]
+    pub token: RobotToken,
+    pub name: String,
+    /// Id of the old token.
+    pub replaced_id: String,
+    /// End of the old token. Absent: it is revoked.
+    pub replaced_until_ms: Option<u64>,
 }
 
 /// Robot token without its secret.
@@ -144,6 +159,9 @@ pub struct RobotTokenInfo {
     /// last sign-in.
     pub expires_ms: Option<u64>,
     pub is_expired: bool,
+    /// Whether a token with a new secret has taken its place.
+    #[serde(default)]
+    pub is_replaced: bool,
     /// Team that owns the token, such as `payments/*`. Absent: a user owns it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<GrantPattern>,

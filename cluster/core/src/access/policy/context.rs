@@ -22,6 +22,10 @@ impl Context {
         }
     }
 
+    pub(in crate::access) fn has(&self, key: &ConditionKey) -> bool {
+        !self.get(key).is_empty()
+    }
+
     /// Replaces all values of the key. `None` removes the key.
     pub(in crate::access) fn set(&mut self, key: ConditionKey, value: Option<String>) {
         match value {

@@ -32,6 +32,9 @@ pub enum AllowReason<'p> {
     OwnPersonalTokens,
     #[display("the caller administers the repositories that this is about")]
     Delegated,
+    /// The robot of a team needs no permission of its own for that.
+    #[display("a grant to all covers the repository")]
+    GrantToAll,
     #[display("the registry is open for anonymous reading")]
     AnonymousPull,
     /// No policy can restrict pulls from a public registry.

@@ -25,10 +25,11 @@ pub use web_identity::{WebIdentity, evaluate_web_identity};
 use std::cell::OnceCell;
 
 use proto::arn::Arn;
+use proto::grant::is_grant_to_all;
 use proto::identity::{AccountId, RegistryId};
 use proto::name::RepositoryName;
-use proto::policy::Policy;
 use proto::policy::action::ActionName;
+use proto::policy::{Effect, Policy};
 
 use statement::{Grantee, MatchedStatement, PolicyOutcome};
 
@@ -161,6 +162,15 @@ pub fn evaluate<'p>(request: &Request<'_>, policies: &Policies<'p>) -> Decision<
         }
         None => combine(request, identity_allow, strongest_allow(repository, registry)),
     }
+}
+
+/// Whether a grant to `all:users` or `all:anonymous` in the policy of a registry matches the request. Ignores Denys.
+pub(super) fn is_granted_to_all(request: &Request<'_>, registry: &Policy) -> bool {
+    registry.statements.iter().any(|statement| {
+        statement.effect == Effect::Allow
+            && statement.sid.as_deref().is_some_and(is_grant_to_all)
+            && statement::matching_grantee(request, statement) == Some(Grantee::Caller)
+    })
 }
 
 /// Decides whether the caller may assume the role. The trust policy must allow the caller, whatever the account. A

@@ -68,7 +68,7 @@ pub(super) fn identity_outcome<'p>(
 }
 
 /// Returns the grantee of the statement. `None`: one of its elements does not match the request.
-fn matching_grantee(request: &Request<'_>, statement: &Statement) -> Option<Grantee> {
+pub(super) fn matching_grantee(request: &Request<'_>, statement: &Statement) -> Option<Grantee> {
     let lookup = |key: &_| request.context().variable(key);
     if !statement.actions.matches(|action| action.matches(request.action)) {
         return None;

@@ -50,6 +50,7 @@ fn an_edge_refers_to_a_full_node_and_collects_no_garbage() {
 fn a_token_that_no_team_would_take_is_to_be_replaced() {
     let token = RobotTokenRecord {
         personal: None,
+        is_replaced: false,
         team: None,
         owner: Owner::User("000000000001".parse().unwrap(), "alice".parse().unwrap()),
         name: "ci".to_owned(),

@@ -331,6 +331,7 @@ fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
     let robot = |created_ms, expires_ms| {
         let token = RobotTokenRecord {
             personal: None,
+            is_replaced: false,
             team: None,
             owner: Owner::User("000000000001".parse().unwrap(), "alice".parse().unwrap()),
             name: "ci".to_owned(),

@@ -31,8 +31,7 @@ impl ExpiringRobot {
     /// `end_ms` is the end of the token or of its user's credentials. `None`: the token needs no warning now.
     pub fn of(id: TokenId, token: RobotTokenRecord, end_ms: Option<u64>, now_ms: u64) -> Option<Self> {
         let (expires_ms, ends_with_user) = (end_ms?, end_ms != token.expires_ms);
-        // The console tells its user of a personal token.
-        let is_due = token.personal.is_none() && needs_warning(token.created_ms, expires_ms, now_ms);
+        let is_due = needs_warning(&token, expires_ms, now_ms);
         let RobotTokenRecord { name, owner, team, policy, .. } = is_due.then_some(token)?;
         let grants = policy.as_deref().and_then(Grant::only_ones_in);
         let fits_team = grants.is_some_and(|all| all.iter().all(|grant| grant.owner == *owner.account()));
@@ -40,9 +39,13 @@ impl ExpiringRobot {
     }
 }
 
-/// Whether a token with this lifetime ends soon, or has just ended, although it is meant to last.
-pub fn needs_warning(created_ms: u64, end_ms: u64, now_ms: u64) -> bool {
-    end_ms.saturating_sub(created_ms) > SHORT_LIFETIME_MS && end_ms.abs_diff(now_ms) <= WARNING_MS
+/// Whether a token with this end ends soon, or has just ended, although it is meant to last.
+pub fn needs_warning(token: &RobotTokenRecord, end_ms: u64, now_ms: u64) -> bool {
+    // The console tells its user of a personal token.
+    !token.is_replaced
+        && token.personal.is_none()
+        && end_ms.saturating_sub(token.created_ms) > SHORT_LIFETIME_MS
+        && end_ms.abs_diff(now_ms) <= WARNING_MS
 }
 
 pub(super) fn robot_problems(robots: &[ExpiringRobot], now_ms: u64) -> Vec<Problem> {
@@ -74,7 +77,10 @@ fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {
              this one",
             revoke,
         ),
-        (false, _) => ("Give them a new token from `shoal robot create`. Then revoke this one", revoke),
+        (false, _) => (
+            "Give them a new token from `shoal robot create` with --replace. If they need none, revoke this one",
+            revoke,
+        ),
     };
     let verb = if *expires_ms < now_ms { "expired" } else { "expires" };
     Problem {

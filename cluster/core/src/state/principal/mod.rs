@@ -79,6 +79,9 @@ fn run<V: ViewMut>(view: &mut V, context: ApplyContext, command: PrincipalComman
         C::DeleteAccessKey { id } => access_key::delete(view, &id),
         C::CreateRobotToken(create) => robot_token::create(view, context, create),
         C::TransferRobotToken { id, team, policy } => robot_token::transfer(view, context, &id, team, policy),
+        C::ReplaceRobotToken { old, until_ms, successor } => {
+            robot_token::replace(view, context, &old, until_ms, successor)
+        }
         C::RevokeRobotToken { id } => robot_token::revoke(view, &id),
         C::CreatePersonalToken(create) => robot_token::create_personal(view, context, create),
         C::RecordTokenUse { id, at_ms } => Ok(robot_token::record_use(view, context, &id, at_ms)?),

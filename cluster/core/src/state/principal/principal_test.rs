@@ -451,6 +451,32 @@ fn a_personal_token_keeps_its_latest_use_and_takes_no_room_of_robots() {
 }
 
 #[test]
+fn a_replaced_robot_token_ends_with_the_overlap_and_is_replaced_once() {
+    let mut cluster = TestCluster::new();
+    let replace = |old: u8, new: u8, until_ms, policy: Option<&str>| {
+        let PrincipalCommand::CreateRobotToken(create) = create_token(new, root(), None) else { panic!() };
+        let successor = CreateRobotToken { policy: policy.map(str::to_owned), ..create };
+        PrincipalCommand::ReplaceRobotToken { old: [old; 16], until_ms, successor }
+    };
+    let ends = |cluster: &TestCluster| {
+        let tokens = robot_token::robot_tokens_of_owner(&cluster.view, &root(), None, 9).unwrap().items;
+        Vec::from_iter(tokens.into_iter().map(|(id, token)| (id[0], token.expires_ms, token.is_replaced)))
+    };
+    cluster.done(create_token(1, root(), Some(7000)));
+    cluster.done(create_token(9, root(), None));
+    cluster.refused(replace(8, 2, None, None), PrincipalRefusal::NotFound(ResourceKind::RobotToken));
+    cluster.refused(replace(1, 2, None, Some("{}")), PrincipalRefusal::Changed);
+    cluster.done(replace(1, 2, Some(8000), None));
+    assert_eq!(cluster.run_unchecked(replace(1, 2, Some(8000), None)), DONE, "a repeat");
+    assert_eq!(ends(&cluster), [(1, Some(7000), true), (2, None, false), (9, None, false)]);
+    cluster.refused(replace(1, 3, None, None), PrincipalRefusal::Changed);
+    cluster.done(replace(2, 3, Some(6000), None));
+    assert_eq!(ends(&cluster)[..3], [(1, Some(6000), true), (2, Some(6000), true), (3, None, false)]);
+    cluster.done(replace(3, 4, None, None));
+    assert_eq!(ends(&cluster), [(4, None, false), (9, None, false)]);
+}
+
+#[test]
 fn a_revoked_authorization_is_known_until_it_expires_by_itself() {
     let mut cluster = TestCluster::new();
     let revoke = |number: u8, until_ms| PrincipalCommand::RevokeAuthorization { id: [number; 16], until_ms };

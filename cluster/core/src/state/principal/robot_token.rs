@@ -17,16 +17,27 @@ use crate::{format_level, key};
 /// Id of a token. It is not secret.
 pub type TokenId = [u8; 16];
 
+fn new_record(create: CreateRobotToken, created_ms: u64) -> RobotTokenRecord {
+    let CreateRobotToken { id: _, owner, name, secret_hash, policy, expires_ms, team } = create;
+    RobotTokenRecord {
+        owner,
+        name,
+        secret_hash,
+        policy,
+        expires_ms,
+        created_ms,
+        team,
+        is_replaced: false,
+        personal: None,
+    }
+}
+
 pub(super) fn create<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     create: CreateRobotToken,
 ) -> CommandResult<(), V> {
-    let CreateRobotToken { id, owner, name, secret_hash, policy, expires_ms, team } = create;
-    let (created_ms, personal) = (context.now_ms, None);
-    let record =
-        RobotTokenRecord { owner, name, secret_hash, policy, expires_ms, created_ms, team, personal };
-    insert(view, context, id, record)
+    insert(view, context, create.id, new_record(create, context.now_ms))
 }
 
 pub(super) fn create_personal<V: ViewMut>(
@@ -44,6 +55,7 @@ pub(super) fn create_personal<V: ViewMut>(
         expires_ms: Some(create.expires_ms),
         created_ms: context.now_ms,
         team: None,
+        is_replaced: false,
         personal: Some(PersonalToken { login_index, provider, provider_generation, used_ms: None }),
     };
     insert(view, context, create.id, record)
@@ -97,6 +109,36 @@ fn insert<V: ViewMut>(
     account.robot_tokens += weight(&record);
     write(view, key::account(id_of_account), &account);
     put(view, &id, &record);
+    Ok(())
+}
+
+pub(super) fn replace<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    old_id: &TokenId,
+    until_ms: Option<u64>,
+    successor: CreateRobotToken,
+) -> CommandResult<(), V> {
+    if robot_token(view, &successor.id)?.is_some() {
+        // The command is repeated, or the id is taken.
+        return create(view, context, successor);
+    }
+    let old = robot_token(view, old_id)?.ok_or(PrincipalRefusal::NotFound(ResourceKind::RobotToken))?;
+    let new = new_record(successor.clone(), context.now_ms);
+    if old.is_replaced || !old.is_namesake(&new) || old.policy != new.policy {
+        return Err(PrincipalRefusal::Changed.into());
+    }
+    create(view, context, successor)?;
+    for (id, token) in namesakes(view, &new)? {
+        match until_ms {
+            _ if id != *old_id && !token.is_replaced => {}
+            None => remove(view, &[id])?,
+            Some(until_ms) => {
+                let expires_ms = Some(token.expires_ms.map_or(until_ms, |own_ms| own_ms.min(until_ms)));
+                put(view, &id, &RobotTokenRecord { expires_ms, is_replaced: true, ..token });
+            }
+        }
+    }
     Ok(())
 }
 
@@ -192,6 +234,15 @@ fn token_id<E: std::error::Error>(row: Row<'_>) -> Result<TokenId, StateError<E>
 /// Returns a token, expired or not.
 pub fn robot_token<V: View>(view: &V, id: &TokenId) -> StateResult<Option<RobotTokenRecord>, V> {
     read(view, &key::robot_token(id))
+}
+
+/// Returns the tokens with the name of `token` that belong to its user or team, expired or not.
+pub fn namesakes<V: View>(
+    view: &V,
+    token: &RobotTokenRecord,
+) -> StateResult<Vec<(TokenId, RobotTokenRecord)>, V> {
+    let ids = page(view, &rows_beside(token), None::<&[u8]>, usize::MAX, token_id)?;
+    Ok(with_records(view, ids)?.items.into_iter().filter(|(_, other)| other.is_namesake(token)).collect())
 }
 
 /// Returns the next tokens of an account after the one with this owner and id: those of the root user first, then those

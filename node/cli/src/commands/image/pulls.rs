@@ -7,7 +7,7 @@ use proto::admin::audit_trail::{ImagePulls, Puller, PullsQuery};
 use super::ImageArgs;
 use crate::client::ClientError;
 use crate::commands::audit::{since_ms, warn_of_gap};
-use crate::output::{columns, format_time};
+use crate::output::{columns, format_time, or_dash};
 use crate::query::with_query;
 
 #[derive(Debug, clap::Args)]
@@ -36,6 +36,7 @@ fn table(pulls: &ImagePulls) -> String {
 
 pub(in crate::commands) fn puller_table(pullers: &[Puller]) -> String {
     let row = |Puller { caller, address, site, first_ms, last_ms }| {
+        let address = or_dash(Some(address).filter(|address: &String| !address.is_empty()));
         vec![caller, address, site, format_time(first_ms), format_time(last_ms)]
     };
     columns(&["CALLER", "ADDRESS", "SITE", "FIRST", "LAST"], pullers.iter().cloned().map(row))

@@ -42,7 +42,10 @@ pub fn listing(trail: &AuditTrail, since: &str, query: &TrailQuery, now_ms: u64)
         let cells = vec![
             Cell::time(entry.time_ms, now_ms),
             Cell::lines(
-                [who, source].into_iter().chain(entry.origin.as_ref().map(|origin| origin.site.clone())),
+                [who, source]
+                    .into_iter()
+                    .filter(|text| !text.is_empty())
+                    .chain(entry.origin.as_ref().map(|origin| origin.site.clone())),
             ),
             Cell::code(action),
             Cell::lines(on.lines().chain(reason)),
@@ -67,9 +70,11 @@ pub fn listing(trail: &AuditTrail, since: &str, query: &TrailQuery, now_ms: u64)
             .filter(move |gap| (gap.kind == "oldest-kept") == is_usual)
             .map(|gap| gap.text.clone())
     };
+    let teams: Vec<&str> = trail.teams.iter().map(|team| team.as_str()).collect();
+    let of_lead = (!teams.is_empty()).then(|| format!("This covers only your teams: {}.", teams.join(", ")));
     Listing {
         notes: gaps(false).collect(),
-        remarks: gaps(true).collect(),
+        remarks: of_lead.into_iter().chain(gaps(true)).collect(),
         choices: &[
             &[("Hour", "since", "1h"), ("Day", "since", ""), ("Week", "since", "7d")],
             &[("All", "result", ""), ("Denied", "result", "denied"), ("With pulls", "result", "pulls")],

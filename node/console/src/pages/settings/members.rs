@@ -10,7 +10,8 @@ use super::{Listing, TopicTexts};
 const PERMISSION: Field = field("permission", "Permission").preset("pull").input(Input::Select(&[
     ("pull", "Pull: read images and their findings"),
     ("push", "Push: also push images and create repositories"),
-    ("admin", "Admin: also delete, and manage members, robots, webhooks and retention"),
+    ("delete", "Delete: also delete images and tags"),
+    ("admin", "Admin: also manage members, robots, webhooks and retention"),
 ]));
 pub(super) const REPOSITORIES: Field =
     field("repositories", "Repositories").required().example("team/*").hint("One name, or a pattern with *.");

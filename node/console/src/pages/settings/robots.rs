@@ -1,6 +1,6 @@
 //! Robot tokens.
 
-use proto::admin::iam::{RobotToken, RobotTokenInfo};
+use proto::admin::iam::{ReplacedRobotToken, RobotToken, RobotTokenInfo};
 use proto::grant::Grant;
 
 use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
@@ -31,7 +31,8 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                 field("permission", "Permission").preset("pull").argument("--{}").input(Input::Select(&[
                     ("pull", "Pull"),
                     ("push", "Pull and push"),
-                    ("admin", "Pull, push and delete"),
+                    ("delete", "Pull, push and delete"),
+                    ("admin", "Everything in these repositories"),
                 ])),
                 REPOSITORIES,
                 field("days", "Expires").preset("90").argument("--ttl {}d").input(Input::Select(&[
@@ -44,6 +45,27 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             ],
             button: "Create robot",
             ..OFFERED
+        },
+        Form {
+            name: "replace",
+            title: "New secret for the robot {name}",
+            text: "It gets a new user name and password, and keeps its permissions.",
+            command: "shoal robot create --replace",
+            fields: &[
+                ID,
+                NAME,
+                USER,
+                field("hours", "The old login ends").preset("24").argument("--overlap {}h").input(
+                    Input::Select(&[
+                        ("", "Now"),
+                        ("1", "In an hour"),
+                        ("24", "In a day"),
+                        ("168", "In a week"),
+                    ]),
+                ),
+            ],
+            button: "Create new secret",
+            ..OF_ROW
         },
         Form {
             name: "transfer",
@@ -85,12 +107,18 @@ pub fn listing(tokens: &[RobotTokenInfo], now_ms: u64) -> Listing {
         let has_only_grants = token.policy.as_deref().and_then(Grant::only_ones_in).is_some();
         let transfer =
             (token.team.is_none() && has_only_grants).then(|| action("Give to team", "transfer", &values));
+        let current = (!token.is_personal)
+            .then(|| action("New secret", "replace", &values))
+            .into_iter()
+            .chain(transfer);
+        let marks = [
+            (token.is_expired && !token.is_replaced, "bad", "expired"),
+            (token.is_replaced, "", "replaced"),
+            (token.is_personal, "", "personal"),
+        ];
         Row {
             cells: vec![
-                Cell::marked(
-                    &token.name,
-                    &[(token.is_personal, "", "personal"), (token.is_expired, "bad", "expired")],
-                ),
+                Cell::marked(&token.name, &marks),
                 Cell::lines(permissions(token)),
                 Cell::text(owner),
                 Cell::time(token.created_ms, now_ms),
@@ -98,7 +126,10 @@ pub fn listing(tokens: &[RobotTokenInfo], now_ms: u64) -> Listing {
                     .expires_ms
                     .map_or_else(|| Cell::text("never"), |expires_ms| Cell::time(expires_ms, now_ms)),
             ],
-            actions: transfer.into_iter().chain([action("Revoke", "revoke", &values)]).collect(),
+            actions: current
+                .filter(|_| !token.is_replaced)
+                .chain([action("Revoke", "revoke", &values)])
+                .collect(),
         }
     };
     let (columns, rows) =
@@ -120,7 +151,17 @@ pub fn created(name: &str, token: &RobotToken, address: &RegistryAddress, now_ms
         title: format!("Robot {}", shorten(name)),
         text: format!("Copy the password now. It is not shown again.{team}{}", expires.unwrap_or_default()),
         is_good: true,
-        notes: Vec::new(),
+        notes: token.warning.iter().cloned().collect(),
         values: vec![("Password", token.password.clone()), ("Log in", address.login(&token.user))],
     }
+}
+
+/// Like [`created`], with the end of the old login.
+pub fn replaced(new: &ReplacedRobotToken, address: &RegistryAddress, now_ms: u64) -> Outcome {
+    let end = new.replaced_until_ms.map_or_else(
+        || "has ended".to_owned(),
+        |until_ms| format!("ends {}", DisplayTime::new(until_ms, now_ms).age),
+    );
+    let outcome = created(&new.name, &new.token, address, now_ms);
+    Outcome { text: format!("{} The user name is new too. The old login {end}.", outcome.text), ..outcome }
 }

@@ -32,6 +32,7 @@ const REPOSITORIES: Field = field("repositories", "Repositories")
 const AUTHORIZATION: Field = field("authorization", "Authorization header")
     .input(Input::Line("password"))
     .argument("--authorization FILE");
+const OF_TEAM: Field = hidden("team").argument("--team {}");
 
 pub(super) static TEXTS: TopicTexts = TopicTexts {
     name: "webhooks",
@@ -42,7 +43,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
         Form {
             name: "set",
             title: "Add webhook",
-            text: "A webhook with the same name is replaced.",
+            text: "A webhook with the same name and team is replaced.",
             command: "shoal webhook set",
             fields: &[
                 field("name", "Name").required().example("chat"),
@@ -66,6 +67,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             fields: &[
                 hidden("name"),
                 URL,
+                OF_TEAM,
                 FORMAT.unset("format"),
                 WHOLE.unset("whole-images"),
                 KINDS.unset("kind"),
@@ -84,7 +86,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             title: "Test the webhook {name}",
             text: "This sends one test event.",
             command: "shoal webhook test",
-            fields: &[hidden("name")],
+            fields: &[hidden("name"), OF_TEAM],
             button: "Send test",
             ..OF_ROW
         },
@@ -92,7 +94,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             title: "Delete the webhook {name}?",
             text: "Events that it has not sent yet are dropped.",
             command: "shoal webhook remove",
-            fields: &[hidden("name")],
+            fields: &[hidden("name"), OF_TEAM],
             done: "The webhook is deleted.",
             ..DELETION
         },
@@ -101,7 +103,8 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
 
 pub fn listing(webhooks: &[Integration<Webhook>]) -> Listing {
     let row = |webhook: &Integration<Webhook>| {
-        let (name, settings) = ([("name", webhook.name.as_str())], &webhook.settings);
+        let of_team = webhook.team.as_ref().map_or("", |team| team.as_str());
+        let (name, settings) = ([("name", webhook.name.as_str()), ("team", of_team)], &webhook.settings);
         let team = webhook.team.as_ref().map(|team| format!("team {team}")).unwrap_or_default();
         let marks = [
             (!team.is_empty(), "accent", team.as_str()),

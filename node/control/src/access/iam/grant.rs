@@ -19,7 +19,7 @@ use proto::admin::setting::{Difference, FieldChange};
 use proto::arn::EntityName;
 use proto::credential::PolicyName;
 use proto::ecr::OperationName as Ecr;
-use proto::grant::{GRANTS_POLICY, Grant, Grantee, Right};
+use proto::grant::{GRANTS_POLICY, Grant, GrantPattern, Grantee, Right};
 use proto::identity::{AccountId, RegistryId};
 use proto::policy::MAX_POLICY;
 use proto::settings::DocumentId;
@@ -31,7 +31,7 @@ use crate::documents::{failed, retry};
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, Result, all_regions};
 
-const LIST_ACTION: &str = "iam:GetAccountAuthorizationDetails";
+pub(super) const LIST_ACTION: &str = "iam:GetAccountAuthorizationDetails";
 /// Maximum number of grants in a list.
 const MAX_LISTED: usize = 10_000;
 /// Maximum attempts to change a policy that other requests change too. In each round, one of the requests succeeds.
@@ -122,7 +122,7 @@ pub(super) fn authorize(
 }
 
 /// Returns why a lead may not make this grant, if it would outlast the membership from which she has her permission.
-/// She may give `pull` and `push` to her own groups, which are usually her team.
+/// She may give the weaker rights to her own groups, which are usually her team.
 fn reason_it_is_her_own(iam: &IamRequest<'_>, to: &Entity, grant: &Grant) -> Result<Option<&'static str>> {
     let Caller::User(account, lead) = iam.actor.caller() else { return Ok(None) };
     let (reader, is_same) =
@@ -184,9 +184,7 @@ pub(crate) fn visible_grants(
     let more = grants.len() > MAX_LISTED;
     grants.truncate(MAX_LISTED);
 
-    let policy =
-        document(reader, &home(control, account), RegistryDocument::Policy, &DocumentId::singleton())?;
-    let (text, mut registry_grants) = (policy.map(|policy| policy.text).unwrap_or_default(), Vec::new());
+    let (text, mut registry_grants) = (home_policy(control, reader, account)?, Vec::new());
     for to in Grantee::all_in(&text, account) {
         let is_known = !matches!(to, Grantee::Account(_)) && actor.caller().account() == Some(account);
         let shown = Grant::all_in(&text, Some(&to)).into_iter().filter(|grant| is_known || is_shown(grant));
@@ -200,12 +198,26 @@ fn home(control: &Control, account: &AccountId) -> RegistryId {
     RegistryId { account: account.clone(), region: control.default_registry().region.clone() }
 }
 
+/// Returns the policy of [`home`]. Empty: there is none.
+fn home_policy(control: &Control, reader: &StateReader, account: &AccountId) -> Result<String> {
+    let policy =
+        document(reader, &home(control, account), RegistryDocument::Policy, &DocumentId::singleton())?;
+    Ok(policy.map(|policy| policy.text).unwrap_or_default())
+}
+
+/// Returns the repositories that grants open to one of `groups`.
+pub(super) fn opened_to(iam: &IamRequest<'_>, groups: &[Grantee]) -> Result<Vec<GrantPattern>> {
+    let text = home_policy(iam.control, &iam.control.metadata.read_local()?, &iam.account)?;
+    Ok(groups.iter().flat_map(|to| Grant::all_in(&text, Some(to))).map(|grant| grant.repositories).collect())
+}
+
 pub(super) async fn change_entity_policy(
     iam: &IamRequest<'_>,
     entity: &Entity,
     grant: &Grant,
     change: Change,
 ) -> IamResponse {
+    iam.require_known(grant.right).await?;
     let name: PolicyName = GRANTS_POLICY.parse().map_err(Error::invalid)?;
     for attempt in 0..MAX_ATTEMPTS {
         let before = read(iam, entity, &name).await?;
@@ -248,6 +260,7 @@ async fn change_registry_policy(
     let action = if change == Change::Grant { Ecr::PutRegistryPolicy } else { Ecr::DeleteRegistryPolicy };
     if let Grantee::Account(account) = to {
         iam.actor.require(action, &registry)?;
+        iam.require_known(grant.right).await?;
         if account::account(&iam.control.metadata.read().await?, account)?.is_none() {
             return Err(Error::NotFound("there is no such account"));
         }

@@ -8,8 +8,10 @@ pub(crate) mod grant;
 mod key;
 pub mod personal_token;
 mod policy;
+mod remains;
 mod robot;
 mod robot_owner;
+mod robot_replacement;
 mod simulate;
 mod user;
 mod who_can;
@@ -23,14 +25,17 @@ use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::PrincipalCommand;
+use cluster_core::format_level;
 use cluster_core::record::{Entity, EntityKind, Owner};
 use cluster_core::state::principal::{group, role, user as user_state};
 use macros::boxed;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
 use proto::arn::EntityName;
+use proto::grant::{GrantPattern, Right};
 use proto::identity::{AccountId, RegistryId};
 use proto::policy::action::ActionName;
 use serde::Serialize;
+use serde_json::Value;
 
 const PAGE_SIZE: usize = 1000;
 pub(super) const PASSWORD_ACTION: &str = "iam:UpdateLoginProfile";
@@ -44,22 +49,45 @@ struct IamRequest<'a> {
 }
 
 /// Response with a document of `proto::admin::iam`.
-type IamResponse = Result<serde_json::Value>;
+type IamResponse = Result<Value>;
 
 #[boxed]
 pub async fn call(control: &Control, actor: &Actor, query: AccountQuery, call: IamCall) -> IamResponse {
     let account = query.account_or_own(actor)?;
-    let actor = actor.clone().with_target(call.detail().map(str::to_owned));
+    let mut actor = actor.clone().with_target(call.detail().map(str::to_owned));
+    if let Some(pattern) = pattern_of_grant(&call, &account) {
+        actor = actor.about(&account, pattern.as_str());
+    }
     let (iam, patterns) = (IamRequest { control, actor, account }, granted_patterns(&call));
-    let mut response = dispatch(&iam, call).await?;
+    let leadership = remains::Leadership::before(&iam, &call);
+    let response = dispatch(&iam, call).await?;
+    let mut notes = leadership.map(|leadership| leadership.notes(&iam)).unwrap_or_default();
     if !patterns.is_empty() {
         let registry = RegistryId { account: iam.account, region: control.default_registry().region.clone() };
-        let notes = unmatched::notes(control, &iam.actor, &registry, &patterns);
-        if let Some(members) = response.as_object_mut().filter(|_| !notes.is_empty()) {
-            members.insert("notes".to_owned(), notes.into());
-        }
+        notes.extend(unmatched::notes(control, &iam.actor, &registry, &patterns));
     }
-    Ok(response)
+    Ok(with_notes(response, notes))
+}
+
+/// Adds remarks for people to a response.
+fn with_notes(mut response: Value, notes: Vec<String>) -> Value {
+    if let Some(members) = response.as_object_mut().filter(|_| !notes.is_empty())
+        && let Value::Array(all) = members.entry("notes").or_insert_with(|| Value::Array(Vec::new()))
+    {
+        all.extend(notes.into_iter().map(Value::from));
+    }
+    response
+}
+
+/// Returns the repositories of `account` on which a call gives or takes a grant.
+fn pattern_of_grant<'c>(call: &'c IamCall, account: &AccountId) -> Option<&'c GrantPattern> {
+    match call {
+        IamCall::Grant(grant) | IamCall::RevokeGrant(grant) => {
+            grant.owner.as_ref().is_none_or(|owner| owner == account).then_some(&grant.repositories)
+        }
+        IamCall::GrantWorkload(grant) | IamCall::RevokeWorkloadGrant(grant) => Some(&grant.repositories),
+        _ => None,
+    }
 }
 
 /// Returns the repositories of the own account on which a call gives permissions.
@@ -106,8 +134,12 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
         C::UpdateAccessKey { user, id, is_active } => key::set(iam, user.as_deref(), &id, is_active).await,
         C::DeleteAccessKey { user, id } => key::delete(iam, user.as_deref(), &id).await,
         C::CreateRobotToken { user, team, name, policy, grants, ttl_seconds } => {
-            let owner = robot_owner::of_new(iam, user.as_deref(), team, &grants).await?;
-            robot::create(iam, owner, name, robot::policy(iam, policy, grants)?, ttl_seconds).await
+            let owner = robot_owner::of_new(iam, user.as_deref(), team, grants).await?;
+            robot::create(iam, owner, name, policy, ttl_seconds).await
+        }
+        C::ReplaceRobotToken { user, team, id, grants, overlap_seconds, ttl_seconds } => {
+            let old = robot::find(iam, (user.as_deref(), &id), team.as_ref()).await?;
+            robot_replacement::replace(iam, old, grants, overlap_seconds, ttl_seconds).await
         }
         C::TransferRobotToken { user, id, team, grants } => {
             robot::transfer(iam, (user.as_deref(), &id), team, grants).await
@@ -135,6 +167,15 @@ impl IamRequest<'_> {
 
     fn delegation(&self) -> Result<Delegation<'_>> {
         Delegation::of(self.control, &self.actor, &self.account)
+    }
+
+    /// Fails if some nodes would ignore a grant of this right.
+    async fn require_known(&self, right: Right) -> Result<()> {
+        if right == Right::Delete {
+            self.control.require_level(format_level::TEAM_RIGHTS).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Parses the name of a principal. The user of a person can be named without its path, as at a login.

@@ -134,7 +134,14 @@ pub async fn create(
     };
     control.change_principal(PrincipalCommand::CreatePersonalToken(command)).await?;
     let expires_ms = Some(user_end_ms.map_or(expires_ms, |end_ms| end_ms.min(expires_ms)));
-    Ok(RobotToken { id: robot::format_id(id), user: robot::user_name(id), password, expires_ms, team: None })
+    Ok(RobotToken {
+        id: robot::format_id(id),
+        user: robot::user_name(id),
+        password,
+        expires_ms,
+        team: None,
+        warning: None,
+    })
 }
 
 #[cfg(test)]

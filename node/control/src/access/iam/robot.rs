@@ -13,17 +13,18 @@ use proto::grant::{Grant, GrantPattern};
 use proto::policy::action::ActionName;
 
 use super::robot_owner::{self, RobotOwner, is_delegated};
-use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, named, respond};
+use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, named, respond, respond_done, with_notes};
 use crate::Control;
+use crate::access::delegation::{Delegation, is_named};
 use crate::random::random;
 
 pub(super) const LIST_ACTION: &str = "shoal:ListRobotTokens";
 pub(super) const REVOKE_ACTION: &str = "shoal:RevokeRobotToken";
 /// Maximum lifetime of an expiring token in seconds: ten years.
-const MAX_TTL: u64 = 10 * 366 * 24 * 3600;
+pub(super) const MAX_TTL: u64 = 10 * 366 * 24 * 3600;
 
 /// Returns the policy that limits a token: the one in the request, or one made from `grants`.
-pub(super) fn policy(
+pub(super) async fn policy(
     iam: &IamRequest<'_>,
     policy: Option<String>,
     grants: Vec<RobotGrant>,
@@ -31,31 +32,33 @@ pub(super) fn policy(
     if policy.is_some() && !grants.is_empty() {
         return Err(Error::invalid("a robot token has either a policy or grants"));
     }
+    for grant in &grants {
+        iam.require_known(grant.right).await?;
+    }
     grants.into_iter().try_fold(policy, |policy, RobotGrant { right, repositories }| {
         let grant = Grant { right, repositories, owner: iam.account.clone() };
         grant.add_to(policy.as_deref(), None).map(Some).map_err(Error::invalid)
     })
 }
 
-/// Creates a robot token. Only this response contains the password.
-pub(super) async fn create(
+/// Returns the log time after these seconds.
+pub(super) async fn time_after(iam: &IamRequest<'_>, seconds: u64) -> Result<u64> {
+    // Advances log time, as for join tokens. Otherwise an idle cluster would shorten the token's lifetime.
+    iam.control.metadata.tick().await?;
+    Ok(state::log_time(&iam.control.metadata.read().await?)? + seconds * 1000)
+}
+
+/// Returns the command that creates a token with a new id and secret, and the response that has them.
+pub(super) async fn issue(
     iam: &IamRequest<'_>,
-    RobotOwner { owner, team }: RobotOwner,
+    (owner, team): (Owner, Option<GrantPattern>),
     name: String,
     policy: Option<String>,
     ttl_seconds: Option<u64>,
-) -> IamResponse {
-    if name.is_empty() || name.chars().any(char::is_control) {
-        return Err(Error::invalid("a robot token needs a name without control characters"));
-    }
-    policy.as_deref().map_or(Ok(()), |policy| super::policy::check(iam, policy))?;
+) -> Result<(CreateRobotToken, RobotToken)> {
     let expires_ms = match ttl_seconds {
         None => None,
-        Some(ttl) if (1..=MAX_TTL).contains(&ttl) => {
-            // Advances log time, as for join tokens. Otherwise an idle cluster would shorten the token's lifetime.
-            iam.control.metadata.tick().await?;
-            Some(state::log_time(&iam.control.metadata.read().await?)? + ttl * 1000)
-        }
+        Some(ttl) if (1..=MAX_TTL).contains(&ttl) => Some(time_after(iam, ttl).await?),
         Some(_) => {
             return Err(Error::Invalid(format!("the lifetime of a robot token is 1 to {MAX_TTL} seconds")));
         }
@@ -64,18 +67,50 @@ pub(super) async fn create(
         .filter(|end_ms| *end_ms > 0 && team.is_none());
     let (id, secret) = (random()?, random()?);
     let (password, hash) = robot::credentials(&secret);
-    let command = CreateRobotToken {
-        id,
-        owner,
-        name,
-        secret_hash: Redacted(hash),
-        policy,
-        expires_ms,
+    let token = RobotToken {
+        id: robot::format_id(id),
+        user: robot::user_name(id),
+        password,
+        expires_ms: expires_ms.into_iter().chain(end_ms).min(),
         team: team.clone(),
+        warning: None,
     };
+    Ok((CreateRobotToken { id, owner, name, secret_hash: Redacted(hash), policy, expires_ms, team }, token))
+}
+
+/// Creates a robot token. Only this response contains the password.
+pub(super) async fn create(
+    iam: &IamRequest<'_>,
+    RobotOwner { owner, team, grants, notes }: RobotOwner,
+    name: String,
+    given_policy: Option<String>,
+    ttl_seconds: Option<u64>,
+) -> IamResponse {
+    let policy = policy(iam, given_policy, grants).await?;
+    if name.is_empty() || name.chars().any(char::is_control) {
+        return Err(Error::invalid("a robot token needs a name without control characters"));
+    }
+    policy.as_deref().map_or(Ok(()), |policy| super::policy::check(iam, policy))?;
+    let (command, token) = issue(iam, (owner, team), name, policy, ttl_seconds).await?;
+    let id = command.id;
     iam.control.change_principal(PrincipalCommand::CreateRobotToken(command)).await?;
-    let expires_ms = expires_ms.into_iter().chain(end_ms).min();
-    respond(&RobotToken { id: robot::format_id(id), user: robot::user_name(id), password, expires_ms, team })
+    // The password must not get lost over a warning.
+    let warning = warning_of_namesake(iam, id).unwrap_or_default();
+    Ok(with_notes(respond(&RobotToken { warning, ..token })?, notes))
+}
+
+/// Returns a warning if the owner of a new token has another one of its name, which goes on working.
+fn warning_of_namesake(iam: &IamRequest<'_>, id: TokenId) -> Result<Option<String>> {
+    let reader = iam.control.metadata.read_local()?;
+    let Some(new) = robot_token::robot_token(&reader, &id)? else { return Ok(None) };
+    let others = robot_token::namesakes(&reader, &new)?;
+    Ok(others.iter().find(|(other, token)| *other != id && !token.is_replaced).map(|(other, _)| {
+        format!(
+            "this is a second robot of this name, and the one with the id {} goes on working: --replace gives a robot \
+             a new secret instead",
+            robot::format_id(*other)
+        )
+    }))
 }
 
 type Tokens = Vec<(TokenId, RobotTokenRecord)>;
@@ -152,6 +187,7 @@ pub(crate) fn robot_info(
         // The end of a disabled user's credentials is no time.
         expires_ms: end_ms.filter(|end_ms| *end_ms > 0).or(token.expires_ms),
         is_expired: has_ended || end_ms.is_some_and(|end_ms| end_ms < now_ms),
+        is_replaced: token.is_replaced,
         is_personal: token.personal.is_some(),
         used_ms: token.personal.and_then(|personal| personal.used_ms),
         team: token.team,
@@ -160,20 +196,31 @@ pub(crate) fn robot_info(
     })
 }
 
-/// Returns the token with this id, or else the only one with this name. Fails unless the caller may revoke it.
-async fn find(
+/// Returns the token with this id, or else the only one with this name, of `team` if that is given. A name means a
+/// replaced token only if its successor is gone. Fails unless the caller may revoke it.
+pub(super) async fn find(
     iam: &IamRequest<'_>,
-    user: Option<&str>,
-    id_or_name: &str,
+    (user, id_or_name): (Option<&str>, &str),
+    team: Option<&GrantPattern>,
 ) -> Result<(TokenId, RobotTokenRecord)> {
     let (owner, delegation, action) = (iam.owner(user)?, iam.delegation()?, named(REVOKE_ACTION)?);
     let reader = iam.control.metadata.read().await?;
-    let [own, mut others] = tokens_of(iam, &reader, &owner, &action)?;
+    let [mut own, mut others] = tokens_of(iam, &reader, &owner, &action)?;
     others.retain(|_| user.is_none());
+    for tokens in [&mut own, &mut others] {
+        tokens.retain(|(_, token)| {
+            team.is_none_or(|name| token.team.as_ref().is_some_and(|own| is_named(own, name)))
+        });
+    }
     let wanted = robot::parse_id(id_or_name);
     let by_id = own.iter().chain(&others).filter(|(id, _)| Some(*id) == wanted).cloned().collect();
-    let by_name = |tokens: Tokens| tokens.into_iter().filter(|(_, token)| token.name == id_or_name).collect();
-    let found: [Tokens; 3] = [by_id, by_name(own), by_name(others)];
+    let by_name = |tokens: &Tokens, is_replaced| {
+        let is_meant =
+            |token: &RobotTokenRecord| token.name == id_or_name && token.is_replaced == is_replaced;
+        tokens.iter().filter(|(_, token)| is_meant(token)).cloned().collect()
+    };
+    let found: [Tokens; 5] =
+        [by_id, by_name(&own, false), by_name(&others, false), by_name(&own, true), by_name(&others, true)];
     let mut found = found.into_iter().find(|tokens| !tokens.is_empty()).unwrap_or_default();
     let Some((id, token)) = found.pop() else {
         robot_owner::require_for_some(iam, &delegation, action, &owner)?;
@@ -189,10 +236,11 @@ async fn find(
     } else {
         robot_owner::resource(iam, &token)
     };
+    let actor = iam.actor.about(&iam.account, token.team.as_ref().map_or("", GrantPattern::as_str));
     if token.personal.is_some() {
-        iam.actor.require_for_personal_tokens(action, resource)?;
+        actor.require_for_personal_tokens(action, resource)?;
     } else {
-        delegation.require(action, resource, is_delegated)?;
+        Delegation::of(iam.control, &actor, &iam.account)?.require(action, resource, is_delegated)?;
     }
     if found.is_empty() {
         return Ok((id, token));
@@ -204,43 +252,58 @@ async fn find(
     )))
 }
 
+/// A name also stands for the tokens that this one has replaced, which may still work.
 pub(super) async fn revoke(iam: &IamRequest<'_>, user: Option<&str>, id_or_name: &str) -> IamResponse {
-    let (id, _) = find(iam, user, id_or_name).await?;
-    iam.change(PrincipalCommand::RevokeRobotToken { id }).await
+    let (id, token) = find(iam, (user, id_or_name), None).await?;
+    let mut earlier = robot_token::namesakes(&iam.control.metadata.read_local()?, &token)?;
+    earlier.retain(|(other, old)| {
+        *other != id
+            && old.is_replaced
+            && (old.team.is_some() || old.policy == token.policy)
+            && old.name == id_or_name
+    });
+    for id in earlier.into_iter().map(|(id, _)| id).chain([id]) {
+        iam.control.change_principal(PrincipalCommand::RevokeRobotToken { id }).await?;
+    }
+    respond_done()
 }
 
-/// Gives a token to a team, with `grants` or else with those that it has.
+/// Gives a token to a team, with `given` grants or else with those that it has.
 pub(super) async fn transfer(
     iam: &IamRequest<'_>,
     (user, id_or_name): (Option<&str>, &str),
     team: Option<GrantPattern>,
-    mut grants: Vec<RobotGrant>,
+    given: Vec<RobotGrant>,
 ) -> IamResponse {
-    const NO_GRANTS: &str = "this token is not limited by grants, but a team's robot must be: give it permissions with --pull, --push or --admin";
-    let (id, token) = find(iam, user, id_or_name).await?;
+    const NO_GRANTS: &str = "this token is not limited by grants, but a team's robot must be: give it permissions with --pull, --push, --delete or --admin";
+    let (id, token) = find(iam, (user, id_or_name), None).await?;
     if token.personal.is_some() {
         return Err(Error::conflict(
             "a personal token stays with its user: give the team a robot with `shoal robot create --team`",
         ));
     }
-    if grants.is_empty() {
-        let present = token.policy.as_deref().and_then(Grant::only_ones_in);
-        let present = present.filter(|grants| grants.iter().all(|grant| grant.owner == iam.account));
-        let present = present.ok_or_else(|| Error::invalid(NO_GRANTS))?;
-        if let Some(Grant { right, repositories, .. }) =
-            robot_owner::grant_beyond_user(iam, &token, &present)?
-        {
-            return Err(Error::Conflict(format!(
-                "no grant gives its user {right} on {repositories}, so the robot would gain that: name the permissions that it should have, such as --{right} '{repositories}'"
-            )));
-        }
-        let present = present.into_iter();
-        grants.extend(present.map(|Grant { right, repositories, .. }| RobotGrant { right, repositories }));
+    let keeps_grants = given.is_empty();
+    let wanted = if keeps_grants {
+        robot_owner::grants_of(&token).ok_or_else(|| Error::invalid(NO_GRANTS))?
+    } else {
+        given
+    };
+    let (grants, notes) = robot_owner::without_base_images(iam, &wanted)?;
+    if keeps_grants
+        && let Some(RobotGrant { right, repositories }) =
+            robot_owner::grant_beyond_user(iam, &token, &grants)?
+    {
+        return Err(Error::Conflict(format!(
+            "no grant gives its user {right} on {repositories}, so the robot would gain that: name the permissions that it should have, such as --{right} '{repositories}'"
+        )));
     }
-    let team = robot_owner::team_for(iam, team, &grants)?;
+    let team = robot_owner::team_after_transfer(iam, &token, team, &grants)?;
     robot_owner::authorize_for_team(iam, &team, &grants).await?;
-    let policy = policy(iam, None, grants)?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
+    let policy = policy(iam, None, grants).await?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
     let changed = RobotTokenRecord { team: Some(team.clone()), policy: Some(policy.clone()), ..token };
     iam.control.change_principal(PrincipalCommand::TransferRobotToken { id, team, policy }).await?;
-    respond(&robot_info(iam.control, &iam.control.metadata.read_local()?, id, changed)?)
+    Ok(with_notes(
+        respond(&robot_info(iam.control, &iam.control.metadata.read_local()?, id, changed)?)?,
+        notes,
+    ))
 }

@@ -1,18 +1,22 @@
 //! Lists the users, roles, teams' robots and accounts that have a right on a repository. Uses the same decision as
-//! their requests would get.
+//! their requests would get. A lead may ask about her repositories, and gets no names of policies.
 
 use auth::{AuthMethod, Identity, robot};
 use cluster::StateReader;
-use cluster_core::access::{Action, Caller, Permission, Resource};
+use cluster_core::access::{Action, Caller, Context, Permission, Resource};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::principal::{account, robot_token, role, user};
 use proto::admin::iam::{AllowedPrincipal, AllowedPrincipals, WhoCanRequest};
 use proto::arn::SessionName;
+use proto::ecr::OperationName as Ecr;
 use proto::grant::Right;
 use proto::identity::RegistryId;
+use proto::policy::key::ConditionKey;
+use runtime::telemetry::audit_scope::without_policy_names;
 
-use super::{Error, IamRequest, IamResponse, Result, respond};
+use super::{Error, IamRequest, IamResponse, Result, named, respond};
+use crate::access::delegation::ReportScope;
 
 /// Users in one page. Each user costs up to four access decisions.
 const PAGE_SIZE: usize = 200;
@@ -20,17 +24,21 @@ const PAGE_SIZE: usize = 200;
 const MAX_ROLES_AND_ACCOUNTS: usize = 1000;
 
 pub(super) async fn list(iam: &IamRequest<'_>, request: WhoCanRequest) -> IamResponse {
-    iam.check_permission("iam:SimulatePrincipalPolicy", Resource::Account(iam.account.clone()))?;
     let WhoCanRequest { right, repository: name, after } = request;
     let region = iam.control.default_registry().region.clone();
     let registry = RegistryId { account: iam.account.clone(), region };
-    let resource = Resource::Repository(RepositoryId { registry, name });
+    let repository = RepositoryId { registry, name };
+    let (scope, resource) = (authorize(iam, &repository)?, Resource::Repository(repository));
     let permissions = needed_actions(right)
         .into_iter()
         .map(|action| Permission::for_action(action, resource.clone()).with_any_tag())
         .collect();
     let reader = iam.control.metadata.read().await?;
-    let check = RightsCheck { iam, reader: &reader, permissions };
+    let mut context = iam.control.node.authorizer.time_conditions();
+    if right == Right::Admin {
+        context.insert(ConditionKey::ChangesProtection, true.to_string());
+    }
+    let check = RightsCheck { iam, reader: &reader, permissions, context };
     let mut allowed = Vec::new();
     if after.is_none() {
         check.check_other_principals(&mut allowed)?;
@@ -45,7 +53,22 @@ pub(super) async fn list(iam: &IamRequest<'_>, request: WhoCanRequest) -> IamRes
             &mut allowed,
         )?;
     }
+    if let ReportScope::Teams(..) = scope {
+        allowed.iter_mut().for_each(|one| one.reason = without_policy_names(&one.reason));
+    }
     respond(&AllowedPrincipals { allowed, next })
+}
+
+fn authorize(iam: &IamRequest<'_>, repository: &RepositoryId) -> Result<ReportScope> {
+    let (action, account) = (named("iam:SimulatePrincipalPolicy")?, Resource::Account(iam.account.clone()));
+    let delegation = iam.delegation()?;
+    let is_own = delegation.covers(repository.name.as_str())
+        && iam.actor.may(Ecr::DescribeRepositories, repository)?;
+    if is_own && !iam.actor.may(action.clone(), account.clone())? {
+        return ReportScope::of_lead(delegation, action, account);
+    }
+    delegation.require(action, account, false)?;
+    Ok(ReportScope::All)
 }
 
 /// Returns the actions that clients need to use the right.
@@ -55,6 +78,7 @@ fn needed_actions(right: Right) -> Vec<Action> {
         Right::Push => {
             vec![Action::StartUpload, Action::WriteUpload, Action::FinishUpload, Action::PutManifest]
         }
+        Right::Delete => vec![Action::DeleteManifest],
         Right::Admin => vec![Action::PutManifest, Action::DeleteManifest],
     }
 }
@@ -63,6 +87,7 @@ struct RightsCheck<'a> {
     iam: &'a IamRequest<'a>,
     reader: &'a StateReader,
     permissions: Vec<Permission>,
+    context: Context,
 }
 
 impl RightsCheck<'_> {
@@ -78,7 +103,7 @@ impl RightsCheck<'_> {
                 self.reader,
                 identity,
                 permission,
-                self.iam.control.node.authorizer.time_conditions(),
+                self.context.clone(),
             )?;
             match explanation {
                 Some((true, explanation)) => reason = explanation,

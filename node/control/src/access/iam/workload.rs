@@ -37,6 +37,7 @@ fn authorize(
 
 pub(super) async fn grant(iam: &IamRequest<'_>, request: WorkloadGrant) -> IamResponse {
     let (workload, role, grant) = authorize(iam, request, Change::Grant)?;
+    iam.require_known(grant.right).await?;
     let provider = provider(iam, &workload).await?;
     let audience = provider.stored.audiences.first().cloned().ok_or_else(|| {
         Error::Conflict(format!(

@@ -6,10 +6,12 @@ use proto::admin::iam::{IamCall, RobotGrant, RobotTokenInfo, RobotTokens};
 
 use super::{Change, PageRequest, WithNotes, call, change_account, parse, parse_optional};
 
-const DAY_SECONDS: u64 = 24 * 60 * 60;
+const HOUR_SECONDS: u64 = 60 * 60;
+const DAY_SECONDS: u64 = 24 * HOUR_SECONDS;
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
-    let RobotTokens { tokens } = call(request, IamCall::ListManagedRobotTokens {}).await?;
+    let RobotTokens { mut tokens } = call(request, IamCall::ListManagedRobotTokens {}).await?;
+    tokens.sort_by_key(|token| token.is_replaced);
     Ok(robots::listing(&tokens, request.now_ms()))
 }
 
@@ -17,6 +19,23 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
     let (user, id, team) = (form.optional("user"), form.get("id").to_owned(), parse_optional(form, "team")?);
     if form.form.name == "revoke" {
         return change_account(request, IamCall::RevokeRobotToken { user, id }).await;
+    }
+    if form.form.name == "replace" {
+        let overlap_seconds =
+            parse_optional(form, "hours")?.map(|hours: u64| hours.saturating_mul(HOUR_SECONDS));
+        let replace = IamCall::ReplaceRobotToken {
+            user,
+            team,
+            id,
+            grants: Vec::new(),
+            overlap_seconds,
+            ttl_seconds: None,
+        };
+        return Ok(Change::Show(robots::replaced(
+            &call(request, replace).await?,
+            &request.address,
+            request.now_ms(),
+        )));
     }
     if form.form.name == "transfer" {
         let transfer = IamCall::TransferRobotToken { user, id, team, grants: Vec::new() };

@@ -4,6 +4,7 @@
 use ::console::pages::settings::{Listing, backups, exports, imports};
 use control::Result;
 use control::backup::schedule_changes;
+use control::documents::SettingQuery;
 use control::integrations::{self, RegistryQuery};
 use proto::admin::integration::IntegrationRef;
 use proto::integration::Export;
@@ -21,7 +22,7 @@ pub(super) async fn imports(request: &PageRequest) -> Result<Listing> {
     let Some(name) = request.query.text("name") else { return Ok(imports::listing(&all, request.now_ms())) };
     all.retain(|import| import.name == name);
     let refused =
-        control::imports::refused(control, actor, IntegrationRef { registry, name: name.clone() }).await?;
+        control::imports::refused(control, actor, SettingQuery { registry, name: name.clone() }).await?;
     Ok(imports::with_refused(imports::listing(&all, request.now_ms()), &name, &refused))
 }
 
@@ -31,9 +32,12 @@ pub(super) async fn exports(request: &PageRequest) -> Result<Listing> {
         integrations::list(control, actor, RegistryQuery { registry: registry.clone() }).await?.integrations;
     let Some(name) = request.query.text("name") else { return Ok(exports::listing(&all, request.now_ms())) };
     all.retain(|export| export.name == name);
-    let dead =
-        integrations::dead_letters::<Export>(control, actor, IntegrationRef { registry, name: name.clone() })
-            .await?;
+    let dead = integrations::dead_letters::<Export>(
+        control,
+        actor,
+        IntegrationRef { registry, name: name.clone(), team: None },
+    )
+    .await?;
     Ok(exports::with_refused(
         exports::listing(&all, request.now_ms()),
         &name,

@@ -57,8 +57,14 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
 /// Disables a user, and names the robots that it made.
 async fn disable(request: &PageRequest, user: String) -> Result<Change> {
     let robots = call::<RobotTokens>(request, IamCall::ListRobotTokens { user: Some(user.clone()) }).await;
-    let notes = robots.map(|robots| robots.notes_on_disabling(&user)).unwrap_or_default();
+    let mut notes = robots.map(|robots| robots.notes_on_disabling(&user)).unwrap_or_default();
     let done =
         change_account(request, IamCall::SetUserDisabled { user: user.clone(), is_disabled: true }).await?;
-    Ok(if notes.is_empty() { done } else { Change::Show(users::disabled(&user, &notes)) })
+    if notes.is_empty() {
+        return Ok(done);
+    }
+    if let Change::Saved(more) = done {
+        notes.extend(more);
+    }
+    Ok(Change::Show(users::disabled(&user, &notes)))
 }

@@ -1,9 +1,9 @@
 //! `/settings/webhooks`.
 
 use ::console::pages::settings::{FilledForm, Listing, Outcome, Preview, webhooks};
-use control::Result;
 use control::documents::Mode;
 use control::integrations::{self, RegistryQuery, changes};
+use control::{Error, Result};
 use proto::admin::integration::{CreateIntegration, IntegrationRef};
 use proto::integration::{EventFormat, ImageFilter, Webhook};
 use serde_json::{Value, json};
@@ -18,18 +18,18 @@ pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
 pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
     let (control, actor) = (request.control(), &request.actor);
     let (registry, name) = (request.registry_name(), form.get("name").to_owned());
+    let team = parse_optional(form, "team")?;
     match form.form.name {
         "test" => {
-            let test =
-                integrations::test::<Webhook>(control, actor, IntegrationRef { registry, name }).await?;
+            let test = integrations::test::<Webhook>(control, actor, IntegrationRef { registry, name, team })
+                .await?;
             Ok(Change::Show(Outcome::of_test(form.get("name"), test.failure.as_deref())))
         }
         "update" => edit(request, form).await,
-        "delete" => integrations::remove::<Webhook>(control, actor, IntegrationRef { registry, name })
+        "delete" => integrations::remove::<Webhook>(control, actor, IntegrationRef { registry, name, team })
             .await
             .map(|_| Change::Done),
         _ => {
-            let team = parse_optional(form, "team")?;
             set(request, CreateIntegration { registry, name, settings: webhook(form), team }, is_previewed)
                 .await
         }
@@ -37,8 +37,12 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
 }
 
 pub(super) async fn present(request: &PageRequest) -> Result<Values> {
-    let query =
-        IntegrationRef { registry: request.registry_name(), name: request.query.get("name").to_owned() };
+    let team = request.query.text("team").map(|team| team.parse()).transpose().map_err(Error::invalid)?;
+    let query = IntegrationRef {
+        registry: request.registry_name(),
+        name: request.query.get("name").to_owned(),
+        team,
+    };
     let shown = changes::show::<Webhook>(request.control(), &request.actor, query).await?.settings;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let words = |list: &Value| list.as_array().into_iter().flatten().map(text).collect::<Vec<_>>().join(" ");
@@ -56,7 +60,7 @@ async fn edit(request: &PageRequest, form: &FilledForm) -> Result<Change> {
     let repositories = Some(new.selection.repositories).filter(|all| !all.is_empty());
     let changes = json!({
         "url": new.url, "format": form.optional("format"), "whole_images": new.whole_images.then_some(true),
-        "kinds": new.kinds, "authorization": new.authorization,
+        "team": form.optional("team"), "kinds": new.kinds, "authorization": new.authorization,
         "selection": repositories.map(|all| json!({"repositories": all})),
     });
     let mut update = update(request, form.get("name"), form, changes);
