@@ -174,9 +174,20 @@ impl Finding {
         self.state != FixState::NotAffected && self.class != Relevance::KernelHeaders
     }
 
-    /// Returns whether `id` is any name of the vulnerability, such as its CVE or GHSA id.
+    /// Returns whether `id` is any name of the vulnerability, such as its CVE or GHSA id, in any case.
     pub fn has_id(&self, id: &str) -> bool {
-        self.name == id || self.ids.iter().any(|other| other == id)
+        self.names().any(|name| name.eq_ignore_ascii_case(id.trim()))
+    }
+
+    /// Returns the name and the other ids.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.name).chain(&self.ids).map(String::as_str)
+    }
+
+    /// Returns whether the package or its source package has this name, by the rules of its ecosystem.
+    pub fn is_in_package(&self, name: &str) -> bool {
+        let name = self.kind.normal_name(name.trim());
+        std::iter::once(&self.package).chain(&self.source).any(|own| self.kind.normal_name(own) == name)
     }
 }
 
@@ -316,5 +327,8 @@ mod tests {
         let finding: Finding = serde_json::from_value(finding).expect("a finding");
         assert!(finding.has_id("CVE-2024-1") && finding.has_id("GHSA-a"));
         assert!(!finding.has_id("CVE-2024-2"));
+        assert!(finding.has_id("cve-2024-1") && !finding.has_id("CVE-2024"));
+        assert!(finding.is_in_package("A") && !finding.is_in_package("x/a"));
+        assert!(!Finding { kind: PackageKind::Npm, ..finding }.is_in_package("A"));
     }
 }

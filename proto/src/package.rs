@@ -47,6 +47,19 @@ impl PackageKind {
     pub fn is_system_package(self) -> bool {
         matches!(self, Self::Deb | Self::Apk | Self::Rpm)
     }
+
+    /// Returns the same text for all names that the ecosystem treats as one package (for Python: PEP 503).
+    pub fn normal_name(self, name: &str) -> String {
+        match self {
+            Self::PyPi => {
+                let lower = name.to_ascii_lowercase();
+                lower.split(['-', '_', '.']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-")
+            }
+            Self::Cargo => name.to_ascii_lowercase().replace('_', "-"),
+            Self::NuGet | Self::Composer | Self::Deb => name.to_ascii_lowercase(),
+            Self::Apk | Self::Rpm | Self::Npm | Self::Golang | Self::Maven | Self::Gem => name.to_owned(),
+        }
+    }
 }
 
 /// Evidence that an image contains a package.

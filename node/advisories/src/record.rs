@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::finding::Severity;
+use proto::package::PackageKind;
 use serde::{Deserialize, Serialize};
 
 /// Advisory, without the packages that it affects.
@@ -163,11 +164,9 @@ pub struct EndOfSupport {
 /// Returns the name of a package in its ecosystem's normal form.
 pub(crate) fn normalize_name(ecosystem: &str, name: &str) -> String {
     match ecosystem {
-        "PyPI" => {
-            let lower = name.to_ascii_lowercase();
-            lower.split(['-', '_', '.']).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-")
-        }
-        "NuGet" | "Packagist" => name.to_ascii_lowercase(),
+        "PyPI" => PackageKind::PyPi.normal_name(name),
+        "NuGet" => PackageKind::NuGet.normal_name(name),
+        "Packagist" => PackageKind::Composer.normal_name(name),
         _ => name.to_owned(),
     }
 }

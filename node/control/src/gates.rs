@@ -23,7 +23,7 @@ use proto::admin::scan::ScanRequest;
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::digest::Digest;
 use proto::finding::Severity;
-use proto::gate::{Exception, Gate, GateMode, GatePattern};
+use proto::gate::{Exception, ExceptionTarget, Gate, GateMode, GatePattern};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
@@ -204,7 +204,7 @@ pub async fn set_exception(control: &Control, actor: &Actor, request: GateExcept
     let change = |gate: Option<Gate>| {
         let mut gate = gate.ok_or(NOT_FOUND)?;
         let before = gate.exceptions.len();
-        gate.exceptions.retain(|exception| exception.target != request.target);
+        gate.exceptions.retain(|exception| !is_same_target(&exception.target, &request.target));
         match request.terms.clone() {
             Some(ExceptionTerms { reason, owner, until }) => {
                 gate.exceptions.push(Exception { target: request.target.clone(), reason, owner, until });
@@ -218,6 +218,16 @@ pub async fn set_exception(control: &Control, actor: &Actor, request: GateExcept
     };
     control.documents(actor, &registry).update(&id, change).await?;
     list_gates(control, &registry).await
+}
+
+/// Gates ignore the case of ids, so an exception in another spelling must not stay behind.
+fn is_same_target(a: &ExceptionTarget, b: &ExceptionTarget) -> bool {
+    match (a, b) {
+        (ExceptionTarget::Vulnerability(a), ExceptionTarget::Vulnerability(b)) => {
+            a.trim().eq_ignore_ascii_case(b.trim())
+        }
+        _ => a == b,
+    }
 }
 
 /// Public keys of managed signing, for gates and for cosign.

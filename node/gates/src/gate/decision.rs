@@ -209,9 +209,7 @@ fn check_scan(
     let is_excepted = |finding: &Finding| {
         excepted.iter().any(|target| match target {
             ExceptionTarget::Vulnerability(name) => finding.has_id(name),
-            ExceptionTarget::Package(name) => {
-                *name == finding.package || finding.source.as_ref() == Some(name)
-            }
+            ExceptionTarget::Package(name) => finding.is_in_package(name),
             ExceptionTarget::Digest(_) => false,
         })
     };
