@@ -55,6 +55,7 @@ pub mod repository_pattern;
 pub mod role;
 pub mod route;
 pub mod scanning;
+pub mod search;
 pub mod secret;
 pub mod settings;
 pub mod signing;

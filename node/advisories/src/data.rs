@@ -225,6 +225,22 @@ impl DataSet {
         Ok(self.maven_names.get().and_then(|names| names.get(artifact)).map_or(&[], Vec::as_slice))
     }
 
+    /// Returns all names of the advisories with these ids. Unknown ids are left out.
+    ///
+    /// # Errors
+    /// Fails if the file can no longer be read.
+    pub fn aliases(&self, ids: &[String]) -> Result<BTreeSet<String>, DataError> {
+        let texts = self.head.advisories.get(&*self.file, ids.iter().map(String::as_str))?;
+        let mut names = BTreeSet::new();
+        for (id, text) in ids.iter().zip(texts) {
+            if let Some(text) = text {
+                names.extend(serde_json::from_str::<Advisory>(&text)?.aliases);
+                names.insert(id.clone());
+            }
+        }
+        Ok(names)
+    }
+
     /// Returns the advisories with the given ids, in the order of the ids. Pass sorted ids, so that each block is read
     /// only once.
     ///

@@ -22,7 +22,8 @@ pub use import::{
     ShrinkPolicy, check_update,
 };
 pub use matching::{
-    VexError, VexStatement, VexStatus, find_packages, has_any_package, match_image, needed_ecosystems,
+    PackageMatch, VexError, VexStatement, VexStatus, has_any_package, match_image, match_package,
+    needed_ecosystems,
 };
 pub use read_at::ReadAt;
 pub use record::{Advisory, Affected, CveEnrichment, EndOfSupport, Event, PackageAdvisories, Range};

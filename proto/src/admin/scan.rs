@@ -246,11 +246,12 @@ pub struct Attached {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PackageSearch {
-    /// Name of the package or of its source package.
+    /// Name of the package or of its source package, in any case. Its group or scope may be left out.
     pub package: Option<String>,
-    /// Find only versions of the package older than this one.
+    /// Find only versions of the package older than this one, and those that cannot be compared with it. Without an
+    /// epoch, that of the package is ignored.
     pub below: Option<String>,
-    /// Any id of the vulnerability: `CVE-…`, `GHSA-…`.
+    /// Any id of the vulnerability, in any case: `CVE-…`, `GHSA-…`.
     pub vulnerability: Option<String>,
     /// [`SearchHits::next`] of the previous page.
     pub after: Option<String>,
@@ -264,8 +265,32 @@ pub struct PackageSearch {
 pub struct SearchHits {
     /// One entry for each matching package of an image.
     pub hits: Vec<SearchHit>,
-    /// Number of images whose packages are unknown, so that they were not searched.
+    /// Number of images that were searched for this page. Absent: the node runs an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub searched: Option<u64>,
+    /// Number of images that were not searched, because no scan was ever requested for them.
+    #[serde(default)]
+    pub without_scan: u64,
+    /// Number of images that were not searched, because their scan failed or is not finished.
     pub not_searched: u64,
+    /// Number of searched images without a hit whose scan has gaps, such as unreadable files.
+    #[serde(default)]
+    pub partly_searched: u64,
+    /// Number of searched images without a hit in which the vulnerability is declared harmless.
+    #[serde(default)]
+    pub not_affected: u64,
+    /// Up to 10 names in the searched images that resemble the wanted one, the closest first.
+    #[serde(default)]
+    pub similar: Vec<String>,
+    /// Up to 10 versions of the package that `below` has left out.
+    #[serde(default)]
+    pub newer_versions: Vec<String>,
+    /// Searches for a vulnerability only: time of the newest advisory, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advisories_changed: Option<String>,
+    /// Whether only repositories are included whose findings the caller may read, and not the whole cluster.
+    #[serde(default)]
+    pub is_limited: bool,
     /// Present: the caller is a lead, and only the repositories of these teams are included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub teams: Vec<GrantPattern>,

@@ -92,7 +92,7 @@ fn a_user_without_rights_sees_no_repository_and_no_button_that_fails() {
     let cookie = sign_in("reader", "the password of reader");
     let list = get("/repositories", &cookie).assert_status(200).text();
     assert!(list.contains("no repositories that you may see") && !list.contains(&hidden), "{list}");
-    for path in ["/events", "/usage", "/findings", "/findings?package=a", "/events?repository=team/app"] {
+    for path in ["/events", "/usage", "/events?repository=team/app"] {
         get(path, &cookie).assert_status(403);
     }
     let access = get("/access?action=ecr:PutImage&repository=team/app", &cookie);

@@ -2,7 +2,7 @@
 
 use proto::digest::Digest;
 
-use super::page::filtered_page;
+use super::page::{Page, filtered_page, page};
 use super::records::{StateError, StateResult, inconsistent, read};
 use crate::key::{self, RepositoryId};
 use crate::record::ManifestRecord;
@@ -52,6 +52,16 @@ pub fn manifest_content<V: View>(
         return Err(inconsistent(key, "the manifest's content does not match its digest"));
     }
     Ok(Some(content))
+}
+
+/// Returns the next manifests of the cluster, in the order of [`super::image::scans`].
+pub fn all_manifests<V: View>(
+    view: &V,
+    after: Option<&(RepositoryId, Digest)>,
+    limit: usize,
+) -> StateResult<Page<(RepositoryId, Digest)>, V> {
+    let after = after.map(|(id, digest)| key::manifest(id, digest).split_off(key::MANIFESTS.len()));
+    page(view, key::MANIFESTS, after, limit, |row| row.check(key::parse_manifest(row.key)))
 }
 
 /// Returns manifests of any repository that have blobs, all of which `has_blob`, at most `limit`. May read all manifests.

@@ -11,6 +11,7 @@ mod owner;
 mod query;
 mod range;
 mod rule;
+mod search;
 mod statement;
 mod vulnerability;
 
@@ -31,9 +32,10 @@ use findings::Findings;
 use key::Key;
 use module::{ModularPackage, StreamMatch};
 use owner::Owners;
-pub use query::{find_packages, has_any_package, needed_ecosystems};
+pub use query::{has_any_package, needed_ecosystems};
 use range::VersionMatch;
 pub(crate) use range::is_in_ranges;
+pub use search::{PackageMatch, match_package};
 pub use statement::{VexError, VexStatement, VexStatus};
 use vulnerability::{Hit, Vulnerability};
 

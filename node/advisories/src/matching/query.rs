@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use proto::package::{ImagePackage, Inventory};
+use proto::package::Inventory;
 
 use super::key::Key;
 use super::namesake::guessed_artifact;
 use crate::ecosystem::family;
 use crate::record::maven_artifact;
-use crate::version::VersionOrder;
 
 /// Returns whether the image has one of these packages, given by ecosystem and name as [`crate::changed_packages`]
 /// returns them. If not, its findings have not changed.
@@ -32,37 +31,15 @@ pub fn needed_ecosystems(inventory: &Inventory) -> BTreeSet<String> {
     packages.map(|package| family(&Key::of(&package.package, release).0.ecosystem).to_owned()).collect()
 }
 
-/// Returns the packages whose name, or source package's name, is `name`. With `below`, only versions below it, and
-/// those that cannot be compared.
-pub fn find_packages<'a>(
-    inventory: &'a Inventory,
-    name: &str,
-    below: Option<&str>,
-) -> impl Iterator<Item = &'a ImagePackage> {
-    let is_named = move |package: &ImagePackage| {
-        let source = package.package.source.as_ref();
-        package.package.name == name || source.is_some_and(|source| source.name == name)
-    };
-    let is_below = move |package: &ImagePackage| {
-        let (key, version) = Key::of(&package.package, inventory.release.as_ref());
-        let order = VersionOrder::of_ecosystem(&key.ecosystem);
-        below.is_none_or(|below| {
-            order.and_then(|order| order.compare(&version, below)).is_none_or(std::cmp::Ordering::is_lt)
-        })
-    };
-    let packages = inventory.packages.iter().filter(|package| is_named(package) && is_below(package));
-    packages.collect::<Vec<_>>().into_iter()
-}
-
 #[cfg(test)]
 mod tests {
     use proto::digest::{Algorithm, Digest};
-    use proto::package::{OsRelease, Package, PackageKind, SourcePackage};
+    use proto::package::{ImagePackage, OsRelease, Package, PackageKind, SourcePackage};
 
     use super::*;
 
     #[test]
-    fn packages_are_found_by_their_names_and_those_of_their_sources() {
+    fn changed_packages_are_those_that_advisories_name() {
         let package = |name: &str, source: &str, version: &str| ImagePackage {
             package: Package {
                 source: Some(SourcePackage { name: source.to_owned(), version: version.to_owned() }),
@@ -81,9 +58,6 @@ mod tests {
             ],
             ..Inventory::default()
         };
-        let found = |name, below| find_packages(&inventory, name, below).count();
-        assert_eq!((found("openssl", None), found("libssl3", None), found("ssl", None)), (1, 1, 0));
-        assert_eq!((found("openssl", Some("3.0.11-1")), found("openssl", Some("3.0.11-1~deb12u1"))), (1, 0));
         let changed = |name: &str| BTreeSet::from([("Debian:12".to_owned(), name.to_owned())]);
         assert!(
             has_any_package(&inventory, &changed("openssl"))

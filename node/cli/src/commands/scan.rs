@@ -42,10 +42,10 @@ pub enum Command {
     List(CommonArgs),
     /// Find all scanned images with a vulnerability or package
     Search {
-        /// Name of the vulnerability
+        /// Any id of the vulnerability, in any case
         #[arg(value_name = "VULNERABILITY", conflicts_with_all = ["vulnerability", "package"])]
         name: Option<String>,
-        /// Name of the package, or of its source package
+        /// Name of the package or of its source package, in any case, with or without its group; or a package URL
         #[arg(
             long,
             value_name = "NAME",
@@ -53,7 +53,7 @@ pub enum Command {
             conflicts_with = "vulnerability"
         )]
         package: Option<String>,
-        /// Only versions older than this one
+        /// Only versions older than this one, and those that cannot be compared. The epoch may be left out
         #[arg(long, value_name = "VERSION", requires = "package")]
         below: Option<String>,
         /// Same as VULNERABILITY

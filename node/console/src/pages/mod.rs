@@ -28,6 +28,7 @@ mod recent_pushes;
 mod repositories;
 mod repository;
 mod rollouts;
+mod search_hits;
 pub mod settings;
 mod severity;
 mod sign_in;

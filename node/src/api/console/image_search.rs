@@ -22,10 +22,9 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         limit: Some(PAGE_SIZE),
     };
     let hits = if search.package.is_none() && search.vulnerability.is_none() {
-        search::check_access(request.control(), &request.actor)?;
         None
     } else {
-        Some(search::find(request.control(), &request.actor, search.clone()).await?)
+        Some(search::find_for_page(request.control(), &request.actor, &search).await?)
     };
     let subject = search.vulnerability.as_deref().or(search.package.as_deref()).unwrap_or_default();
     let frame = Frame { search: subject.to_owned(), ..request.frame(Section::Overview) };

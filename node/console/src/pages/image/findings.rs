@@ -3,6 +3,7 @@
 use askama::Template;
 use proto::admin::scan::{PackageUpdate, PlatformScan, ScanInfo, ScanResult};
 use proto::finding::{Coverage, Finding, FixState, Gap, Report, Severity};
+use proto::search::{PackageQuery, VulnerabilityQuery, plain_text};
 
 use super::change::ChangeKind;
 use super::place::ImagePlace;
@@ -61,11 +62,21 @@ impl FindingFilter {
 
     pub fn matches(&self, finding: &Finding) -> bool {
         let lowest = Self::SEVERITIES.into_iter().find(|severity| severity.word() == self.severity);
-        let text = self.text.to_lowercase();
         finding.severity >= lowest.unwrap_or_default()
             && (!self.only_fixable || finding.fixed_version.is_some())
-            && (finding.has_id(&self.text)
-                || [&finding.name, &finding.package].iter().any(|name| name.to_lowercase().contains(&text)))
+            && self.has_text(finding)
+    }
+
+    /// Whether the text is a part of an id or of a package's name, or a search of all images would find it.
+    fn has_text(&self, finding: &Finding) -> bool {
+        let part = PackageQuery::fold(&plain_text(&self.text));
+        let packages = || std::iter::once(&finding.package).chain(&finding.source).map(String::as_str);
+        let is_package = |query: PackageQuery| packages().any(|name| query.matches(finding.kind, name));
+        let is_id = |query: VulnerabilityQuery| finding.names().any(|id| query.matches(id));
+        part.is_empty()
+            || finding.names().chain(packages()).any(|name| PackageQuery::fold(name).contains(&part))
+            || self.text.parse().is_ok_and(is_package)
+            || self.text.parse().is_ok_and(is_id)
     }
 
     fn link(&self, frame: &Frame, path: &str, last: (&str, &str)) -> String {
