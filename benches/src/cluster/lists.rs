@@ -95,6 +95,11 @@ fn paths(count: u64) -> Vec<String> {
         "/settings/exports".to_owned(),
         "/events".to_owned(),
         "/usage".to_owned(),
+        format!("/search?q=t{last:08}"),
+        format!("/search?q={last:08}"),
+        format!("/search?q={REPOSITORY}"),
+        "/search?q=sha256:0123456789ab".to_owned(),
+        "/search?q=openssl".to_owned(),
     ];
     let repositories = repositories.map(|query| format!("/api/v1/repositories?{query}"));
     let images = images.map(|query| format!("/api/v1/images?repository={REPOSITORY}&{query}"));

@@ -10,6 +10,7 @@ mod pages;
 mod password;
 mod personal_tokens;
 mod providers;
+mod search;
 mod sessions;
 pub(crate) mod settings;
 mod shipping;

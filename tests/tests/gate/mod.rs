@@ -8,6 +8,7 @@ mod findings;
 mod keyless;
 mod managed;
 mod protections;
+mod search;
 mod signatures;
 
 use serde_json::{Value, json};

@@ -4,12 +4,19 @@ use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::Tag;
 
-use super::registry::{append, parse_repository_and_digest, parse_repository_of, repository_prefix};
+use super::registry::{
+    append, parse_repository_and_digest, parse_repository_of, registry_prefix, repository_prefix,
+};
 use crate::repository_id::RepositoryId;
 
 /// Prefix of every [`tag`] key of a repository.
 pub(crate) fn tags(id: &RepositoryId) -> Vec<u8> {
     repository_prefix(b't', id)
+}
+
+/// Prefix of every [`tag`] key of a registry.
+pub(crate) fn tags_of_registry(registry: &RegistryId) -> Vec<u8> {
+    registry_prefix(b't', registry)
 }
 
 pub(crate) fn tag(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
@@ -48,6 +55,11 @@ pub(crate) const MANIFESTS: &[u8] = b"m";
 /// Returns the repository and digest in a [`manifest`] key.
 pub(crate) fn parse_manifest(key: &[u8]) -> Option<(RepositoryId, Digest)> {
     parse_repository_and_digest(key.strip_prefix(MANIFESTS)?)
+}
+
+/// Prefix of every [`manifest`] key of a registry.
+pub(crate) fn manifests_of_registry(registry: &RegistryId) -> Vec<u8> {
+    registry_prefix(MANIFESTS[0], registry)
 }
 
 /// Prefix of every [`manifest`] key of a repository.

@@ -28,6 +28,7 @@ mod recent_pushes;
 mod repositories;
 mod repository;
 mod rollouts;
+mod search;
 mod search_hits;
 pub mod settings;
 mod severity;
@@ -61,6 +62,7 @@ pub use personal_tokens::{NEW_TOKEN_PATH, NewTokenPage, REVOKE_TOKEN_PATH, Refus
 pub use repositories::{RepositoriesPage, RepositoryFilter, RepositoryListRights};
 pub use repository::{COMPARE_IMAGES, ImageFilter, RepositoryPage, RepositoryPermissions};
 pub use rollouts::{RolloutPage, RolloutsPage};
+pub use search::{FoundImage, SearchFacts, SearchGroup, SearchPage};
 pub use sign_in::{AuthorizePage, SignInPage};
 pub use team::{TeamPage, TeamsPage};
 pub use usage::UsagePage;

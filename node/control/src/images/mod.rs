@@ -12,6 +12,7 @@ pub mod layers;
 pub mod list;
 pub mod recent_pushes;
 pub mod records;
+pub mod search;
 pub(crate) mod tag_restore;
 pub mod trash;
 pub(crate) mod trashed;

@@ -32,6 +32,8 @@ mod report_cache;
 mod repositories;
 mod request;
 mod route;
+mod search;
+mod search_text;
 mod session;
 mod settings;
 mod sign_in;
@@ -162,9 +164,6 @@ async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
         Route::CompareImages(name) => image_comparison::of_selection(request, name),
         Route::ImageChange(image, kind) => image_changes::confirm(request, image, *kind).await,
         Route::SignOut => Ok(reply::redirect("/")),
-        Route::Search => {
-            let frame = request.frame(Section::Overview);
-            Ok(reply::redirect(&route::search_target(&request.query, &frame)))
-        }
+        Route::Search => search::show(request).await,
     }
 }

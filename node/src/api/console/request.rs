@@ -114,6 +114,11 @@ impl Visitor {
         &self.state.control
     }
 
+    /// Returns the registry that a host name selects. `None`: the default registry, or a foreign host.
+    pub(super) fn registry_of_host(&self, host: &str) -> Option<RegistryId> {
+        self.state.hosts.registry(host)
+    }
+
     pub(super) fn fleet(&self) -> Fleet {
         self.state.monitors.problems.fleet.clone()
     }

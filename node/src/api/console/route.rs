@@ -1,7 +1,6 @@
 //! Finds the page for a path. Paths are not split by the router, because names of repositories
 //! contain `/`.
 
-use ::console::frame::Frame;
 use ::console::pages::settings::{Form, Topic};
 use ::console::pages::{
     COMPARE_IMAGES, ChangeKind, DELETE_IMAGES, NEW_TOKEN_PATH, Operation, PASSWORD_PATH, REVOKE_TOKEN_PATH,
@@ -14,9 +13,6 @@ use proto::name::RepositoryName;
 
 use super::form::Parameters;
 use super::image_name::ImageName;
-
-/// Beginnings of the names of vulnerabilities.
-const VULNERABILITY_PREFIXES: [&str; 2] = ["CVE-", "GHSA-"];
 
 /// A page. The variants for changes are pages that ask for confirmation, and the forms on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,24 +122,6 @@ impl Route {
     }
 }
 
-/// Returns the address of the page that the search field leads to: findings of a vulnerability, an image, or the
-/// repositories whose names contain the text.
-pub(super) fn search_target(query: &Parameters, frame: &Frame) -> String {
-    let text = query.get("q").trim();
-    let is_vulnerability =
-        |prefix: &&str| text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
-    if VULNERABILITY_PREFIXES.iter().any(is_vulnerability) {
-        return frame.link("/findings", &[("vulnerability", text)]);
-    }
-    let name = text.split([':', '@']).next().unwrap_or_default();
-    // Other texts would make an invalid address.
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._/:@".contains(&byte));
-    if name.len() < text.len() && is_plain && name.parse::<RepositoryName>().is_ok() {
-        return frame.link(&format!("/repositories/{text}"), &[]);
-    }
-    frame.link("/repositories", &[("q", text)])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -196,19 +174,5 @@ mod tests {
         assert_eq!(page("/jobs/collection", "do=run"), Route::JobChange(Job::Collection, Operation::Run));
         assert!(matches!(page("/settings/robots", "do=revoke"), Route::TopicChange(Topic::Robots, _)));
         assert_eq!(page("/settings/audit", "do=revoke"), Route::Topic(Topic::Audit));
-    }
-
-    #[test]
-    fn the_search_finds_repositories_images_and_vulnerabilities() {
-        let target = |text: &str| {
-            let query = form_urlencoded::Serializer::new(String::new()).append_pair("q", text).finish();
-            search_target(&Parameters::parse(query.as_bytes()), &Frame::default())
-        };
-        assert_eq!(target(" team/ "), "/repositories?q=team/");
-        assert_eq!(target("team/app:v1"), "/repositories/team/app:v1");
-        assert_eq!(target("cve-2026-1"), "/findings?vulnerability=cve-2026-1");
-        assert_eq!(target("a:<b>"), "/repositories?q=a:%3Cb%3E");
-        assert_eq!(target("//evil:1"), "/repositories?q=//evil:1");
-        assert_eq!(target(""), "/repositories");
     }
 }

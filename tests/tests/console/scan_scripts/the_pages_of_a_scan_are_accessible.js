@@ -12,6 +12,8 @@ module.exports = async (page, facts) => {
   await page.getByRole("cell", { name: "urllib3 1.24.1" }).first().waitFor();
   await checkPage(page, facts, "comparison", `/repositories/${facts.repository}:v2?view=compare`);
   await page.getByRole("cell", { name: "gone" }).first().waitFor();
+  await checkPage(page, facts, "found-packages", "/search?q=URLlib3");
+  await checkPage(page, facts, "similar-packages", "/search?q=urlib3");
   await checkPage(page, facts, "found-images", "/findings?package=urllib3");
   await page.getByRole("link", { name: facts.repository }).first().waitFor();
 };

@@ -12,7 +12,7 @@ module.exports = async (page, facts) => {
   await page.getByText(`docker login ${host} --username ${facts.user}`).waitFor();
   await page.getByRole("searchbox").first().fill(facts.repository);
   await page.keyboard.press("Enter");
-  await page.waitForURL(/repositories\?/);
+  await page.waitForURL(/search\?/);
   await page.waitForLoadState("networkidle");
   const requests = [];
   page.on("request", (request) => requests.push(request.url()));

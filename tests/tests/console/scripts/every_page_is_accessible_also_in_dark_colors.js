@@ -30,6 +30,8 @@ module.exports = async (page, facts) => {
   await checkPage(page, facts, "events", "/events");
   await checkPage(page, facts, "usage", "/usage");
   await checkPage(page, facts, "image-search", "/findings?package=openssl");
+  await checkPage(page, facts, "search", `/search?q=${facts.repository}:DESCRIBED`);
+  await checkPage(page, facts, "search-empty", "/search?q=no-such-name-2026");
   await checkPage(page, facts, "access", `/access?action=ecr:PutImage&repository=${facts.repository}`);
   await checkPage(page, facts, "password", "/access/password");
   await checkPage(page, facts, "not-found", "/repositories/Not-A-Name");

@@ -27,6 +27,7 @@ pub(super) mod replica;
 mod room;
 mod rows;
 pub(super) mod scan;
+mod search;
 pub(super) mod source;
 pub(super) mod storage_class;
 mod tag_quota;
@@ -65,6 +66,7 @@ pub use replica::replicas;
 pub use room::{Addition, Trial, Verdict};
 pub use rows::manifests_containing;
 pub use scan::{frequency, scan, scan_rules, scans, scans_where};
+pub use search::{ImageSearch, ReferencePattern, search};
 pub use source::{CACHE_AUTHOR, OWN_AUTHOR, REPLICATION_AUTHOR, tag_source, tag_sources};
 pub use trash::{trash, trashed, trashed_content};
 pub use trash_relations::{
