@@ -23,6 +23,8 @@ use crate::workload::{AccessKey, EcrRequest, Operation, Read};
 
 /// Longest time for the 99th percentile of a page, in milliseconds.
 const MAX_MS: f64 = 50.0;
+/// Like [`MAX_MS`], for the results of the search box, which searches for 60 ms.
+const MAX_SEARCH_MS: f64 = 100.0;
 /// Number of requests for each page, one after another.
 const REQUESTS: u64 = 200;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -115,7 +117,8 @@ async fn measure_operation(
     let outcome = drive(target, operation.into(), 0, limits).await?;
     ensure!(outcome.errors.is_empty() && outcome.items > 0, "{what}: {:?}", outcome.errors);
     let p99_ms = Report::new("", "", 1, outcome, 0.0, None).p99_ms;
-    Ok(Row::new(what, "p99 ms", p99_ms).target(Target::Max(MAX_MS)))
+    let max_ms = if what.starts_with("/search") { MAX_SEARCH_MS } else { MAX_MS };
+    Ok(Row::new(what, "p99 ms", p99_ms).target(Target::Max(max_ms)))
 }
 
 /// Signs in to the web console, and returns the cookie of the session.

@@ -112,6 +112,10 @@ impl SearchPage {
             Some(Err(error)) => (None, Some(error)),
             None => (None, None),
         };
+        // A text such as `team/app` that has found an image most likely means no package.
+        let means_image =
+            frame.search.contains(['/', ':']) && groups.iter().any(|group| !group.rows.is_empty());
+        let packages = packages.filter(|hits| !means_image || hits.has_rows() || hits.search_on.is_some());
         let has_packages = packages.as_ref().is_some_and(HitList::has_rows);
         Self {
             text: shorten(&frame.search),

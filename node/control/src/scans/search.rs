@@ -54,7 +54,8 @@ pub async fn find_for_page(control: &Control, actor: &Actor, search: &PackageSea
     Ok(walk.finish(is_finished))
 }
 
-/// Like [`find_for_page`], but ends soon after `deadline`. Then `next` is empty if the search has to begin anew.
+/// Like [`find_for_page`], but ends soon after `deadline`. Then `next` is empty: a whole search begins anew, so
+/// that one answer has all numbers.
 #[boxed]
 pub async fn preview(
     control: &Control,
@@ -64,7 +65,7 @@ pub async fn preview(
 ) -> Result<SearchHits> {
     let mut walk = Walk::start(control, actor, search).await?;
     let is_finished = walk.run(deadline, false).await?;
-    Ok(walk.finish(is_finished))
+    Ok(SearchHits { next: (!is_finished).then(String::new), ..walk.finish(true) })
 }
 
 /// `None`: the caller is neither an auditor nor a lead.
@@ -230,7 +231,7 @@ impl<'a> Walk<'a> {
             searched: Some(self.searched),
             is_limited: !matches!(self.scope, Some(ReportScope::All)),
             teams: self.scope.map(|scope| scope.teams()).unwrap_or_default(),
-            next: (!is_finished).then(|| position.unwrap_or_default()),
+            next: position.filter(|_| !is_finished),
             ..self.answer
         })
     }
