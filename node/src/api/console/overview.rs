@@ -1,11 +1,12 @@
 //! `/`: the state of the cluster, problems with their remedies, the user's pushes, totals, how to push, and the last changes.
 
 use ::console::frame::Section;
-use ::console::pages::{OverviewFacts, OverviewPage};
+use ::console::pages::{ExpiringToken, OverviewFacts, OverviewPage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
+use control::access::iam::personal_token;
 use control::images::recent_pushes::{self, Limits};
 use control::nodes::status::obstacles;
 use control::{Result, events, repositories, scans};
@@ -19,6 +20,8 @@ use super::request::PageRequest;
 const CHANGES: usize = 8;
 /// Number of pushes in each list.
 const PUSHES: usize = 5;
+/// Time before the end of a personal token from which the page names it: five days. The shortest token has seven.
+const TOKEN_WARNING_MS: u64 = 5 * 24 * 3600 * 1000;
 /// Maximum number of repositories whose sizes are added up for a user who may not see the usage.
 const MAX_REPOSITORIES: usize = 200;
 /// Maximum number of pages of 500 scans that are counted.
@@ -50,7 +53,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     let pushes = recent_pushes::list(request.control(), &request.actor, &request.registry, limits).await?;
     let facts = OverviewFacts {
         pushes: &pushes,
-        tokens: &[],
+        tokens: &expiring_tokens(request).await.unwrap_or_default(),
         usage: usage.as_deref(),
         repositories: repositories.as_ref(),
         findings: findings.as_deref(),
@@ -64,6 +67,13 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     let frame = request.frame_with_status(Section::Overview, facts.status)?;
     let page = OverviewPage::new(request.with_example(frame)?, &facts);
     Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+async fn expiring_tokens(request: &PageRequest) -> Result<Vec<ExpiringToken>> {
+    let tokens = personal_token::list(request.control(), &request.actor).await?;
+    let ends = tokens.into_iter().filter(|token| !token.is_expired);
+    let ends = ends.filter_map(|token| Some(ExpiringToken { ends_ms: token.expires_ms?, name: token.name }));
+    Ok(ends.filter(|token| token.ends_ms < request.now_ms() + TOKEN_WARNING_MS).collect())
 }
 
 async fn own_repositories(request: &PageRequest) -> Result<RepositoryList> {

@@ -75,6 +75,23 @@ async function seeLastUse(page, facts, token) {
   await checkOpenPage(page, facts, "revoke-personal-token");
 }
 
+async function compareAndPromote(page, facts, images) {
+  await page.goto("/");
+  await page.getByRole("row").filter({ hasText: REPOSITORY }).getByRole("link", { name: "v2" }).waitFor();
+  await page.getByRole("searchbox").fill(images[1]);
+  await page.keyboard.press("Enter");
+  await page.getByRole("link", { name: "Compare" }).click();
+  await page.getByText("in 1 of 2 layers").waitFor();
+  await page.getByRole("row", { name: "changed Label org.opencontainers.image.version v1 v2" }).waitFor();
+  await page.getByRole("link", { name: "Details" }).click();
+  await page.getByRole("link", { name: "Promote…" }).click();
+  await page.getByLabel("To the repository").fill("team/prod");
+  await page.getByText(`shoal image copy ${REPOSITORY}:v2 team/prod:v2`).waitFor();
+  await page.getByRole("button", { name: "Promote" }).click();
+  await page.getByRole("link", { name: "Show the image" }).click();
+  mustRun(facts, await page.locator(".command code").first().textContent());
+}
+
 async function disableAsRoot(page, facts) {
   await page.getByRole("button", { name: "Sign out" }).click();
   await signIn(page, facts);
@@ -89,6 +106,7 @@ module.exports = async (page, facts) => {
   mustRun(facts, login, token);
   const images = ["v1", "v2"].map((version) => buildAndPush(facts, version));
   await seeLastUse(page, facts, token);
+  await compareAndPromote(page, facts, images);
 
   await disableAsRoot(page, facts);
   const isRefused = ({ status, output }) => status !== 0 && /unauthorized|expired or was revoked/i.test(output);
