@@ -152,7 +152,7 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
     assert_has(
         &shown,
         &[
-            "push for",
+            "delete for",
             "for the team team/*",
             "has expired",
             "does not list this robot",
@@ -200,7 +200,9 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
         alice.put_manifest(repository, "release-1", media_type::IMAGE, &other.manifest).assert_status(400);
     }
     assert_has(&run(&node, "repo show team/later"), &["the tags release-*", "retention"]);
-    assert_eq!(status(&alice, "DELETE", "team/infra/app/manifests/v9"), 403);
+    let deleted =
+        ["v11", "release-1"].map(|tag| status(&alice, "DELETE", &format!("team/later/manifests/{tag}")));
+    assert_eq!(deleted, [202, 403], "a maintainer deletes, but no release");
     assert_has(&run(&node, "cache list"), &["hub"]);
     assert_has(&run(&node, "gate list"), &["hub/*", "HIGH"]);
     run(&node, "job run lifecycle/000000000000/local/team/infra/app --wait");

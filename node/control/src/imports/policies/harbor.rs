@@ -17,7 +17,6 @@ use super::setting::{AllowedFindings, Setting, Translation, misses_later};
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// End of the year 9999. An exception of a gate needs a last day.
 const NEVER_MS: u64 = 253_402_300_800_000;
-const MAINTAINER: u32 = 4;
 /// Settings of a project that [`translate`] deals with.
 const KNOWN_SETTINGS: [&str; 8] = [
     "auto_scan",
@@ -80,10 +79,6 @@ pub(super) fn translate(
         if !is_off && !KNOWN_SETTINGS.contains(&name.as_str()) {
             translation.skip(&pattern, format!("the setting {name:?} has no translation"));
         }
-    }
-    for member in members.iter().filter(|member| member.role_id == MAINTAINER) {
-        translation
-            .skip(&pattern, format!("the maintainer {:?} may push here, but not delete", member.entity_name));
     }
     let needs_signatures = is_on("enable_content_trust") || is_on("enable_content_trust_cosign");
     if needs_signatures {
@@ -236,8 +231,10 @@ fn mutability(rules: &[Rule], repository: &str) -> Result<Option<Mutability>, St
 fn grant(member: &Member, pattern: &str) -> Option<GrantRequest> {
     let right = match member.role_id {
         1 => Right::Admin,
-        // Developers and maintainers. Maintainers may also delete, but `admin` would let them add members.
-        2 | MAINTAINER => Right::Push,
+        // Maintainers.
+        4 => Right::Delete,
+        // Developers.
+        2 => Right::Push,
         // Guests and limited guests.
         3 | 5 => Right::Pull,
         _ => return None,
