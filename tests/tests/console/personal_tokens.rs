@@ -69,6 +69,20 @@ fn a_token_has_the_present_permissions_of_its_user_and_records_its_use_once() {
 }
 
 #[test]
+fn the_first_page_has_the_pushes_of_her_tokens_and_those_that_expire_soon() {
+    let (cookie, repository) = (new_user("uma"), unique_repository("first"));
+    shoal(&format!("grant uma push {repository}"));
+    new_token(&cookie, "laptop").push_image(&repository, "v1");
+    send("/access/new-token", &cookie, &[("name", "<b>brief"), ("days", "2")]).assert_status(200);
+    let page = plain_text(&get("/", &cookie).text());
+    assert!(
+        page.contains("Your token &#60;b&#62;brief expires in") && !page.contains("token laptop"),
+        "{page}"
+    );
+    assert!(page.contains("by robot laptop") && !page.contains("Pushed by others"), "{page}");
+}
+
+#[test]
 fn not_even_the_token_of_root_makes_another_login() {
     let cookie = sign_in(node().user(), node().password());
     let (user, password) = personal_token(&node().anonymous(), &cookie, "of root");

@@ -26,6 +26,9 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> Result<Res
     let (mut gate, mut scan) = (None, None);
     let mut rights = rights(request, image)?;
     let may_copy = rights.may_read_layers && !request.control().is_edge();
+    let repository = request.repository(&image.repository);
+    rights.may_protect =
+        rights.may_delete && request.actor.changing_protection().may(Ecr::BatchDeleteImage, &repository)?;
     rights.may_tag = may_copy && request.if_pushable(&image.repository)?.is_some();
     rights.may_promote = rights.may_tag
         || may_copy

@@ -177,6 +177,7 @@ fn an_image_says_how_to_pull_it_what_it_runs_and_what_to_fix() {
         ImageRights {
             may_scan: true,
             may_delete: true,
+            may_protect: true,
             may_recall: true,
             may_tag: true,
             may_promote: true,

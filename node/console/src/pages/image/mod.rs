@@ -208,7 +208,7 @@ fn buttons(image: &ImageInfo, rights: ImageRights, now_ms: u64) -> Vec<ChangeBut
         ChangeButton { text: "Protect", change: ChangeKind::Protect.name() }
     };
     let scan = rights.may_scan.then_some(scan);
-    scan.into_iter().chain(rights.may_delete.then_some(protection)).collect()
+    scan.into_iter().chain(rights.may_protect.then_some(protection)).collect()
 }
 
 /// Says what an attached artifact is.

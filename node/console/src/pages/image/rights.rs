@@ -5,6 +5,7 @@
 pub struct ImageRights {
     pub may_scan: bool,
     pub may_delete: bool,
+    pub may_protect: bool,
     pub may_recall: bool,
     pub may_tag: bool,
     /// Whether the user may push to some repository.
