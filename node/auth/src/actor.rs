@@ -384,6 +384,16 @@ impl Actor {
         self.check(&self.permission(action.into(), resource.into())?)
     }
 
+    /// Like [`Self::may`], for the image with this tag.
+    pub fn may_with_tag(
+        &self,
+        action: impl Into<PolicyAction>,
+        repository: &RepositoryId,
+        tag: Tag,
+    ) -> Result<bool, AccessError> {
+        self.check(&self.permission(action.into(), repository.into())?.with_tag(tag))
+    }
+
     /// Like [`Self::may`], for a user who would prove her password, as in [`Self::require_unless_own_login`].
     pub fn may_with_password(&self, action: ActionName, resource: Resource) -> Result<bool, AccessError> {
         self.check(&self.permission(action.into(), resource)?.with_proved_password())

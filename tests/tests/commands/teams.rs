@@ -256,6 +256,11 @@ fn each_team_has_its_own_names_for_webhooks() {
     teams.run("bob", "webhook update chat --team secret/* --tag v*");
     assert!(teams.run("sue", "webhook show chat").contains("v*"));
     assert!(!teams.run("bob", "webhook show chat --team pay").contains("v*"));
+    teams.assert_refused(
+        "bob",
+        "webhook update chat@secret --team pay/* --repository pay/*",
+        "has a webhook named",
+    );
     teams.run("bob", "webhook dead chat@pay");
     teams.assert_refused("sue", "webhook remove chat@pay", "no integration");
     teams.assert_refused("sue", "webhook set chat@pay http://127.0.0.1:1", "no integration");

@@ -70,8 +70,8 @@ fn a_token_has_the_present_permissions_of_its_user_and_records_its_use_once() {
 
 #[test]
 fn the_first_page_has_the_pushes_of_her_tokens_and_those_that_expire_soon() {
-    let (cookie, repository) = (new_user("uma"), unique_repository("first"));
-    shoal(&format!("grant uma push {repository}"));
+    let (cookie, repository) = (new_user("ursula"), unique_repository("first"));
+    shoal(&format!("grant ursula push {repository}"));
     new_token(&cookie, "laptop").push_image(&repository, "v1");
     send("/access/new-token", &cookie, &[("name", "<b>brief"), ("days", "2")]).assert_status(200);
     let page = plain_text(&get("/", &cookie).text());

@@ -21,7 +21,7 @@ pub(crate) const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0
 const SECRET: &str = "a-secret-of-some-length";
 
 /// Topics with the fields of a form, as in a query. In this order, each changes its list.
-const CREATIONS: [(&str, &str); 21] = [
+const CREATIONS: [(&str, &str); 22] = [
     ("users", "do=create&name=bob&password=SECRET"),
     ("users", "do=promote&name=bob"),
     ("users", "do=disable&name=bob"),
@@ -34,6 +34,7 @@ const CREATIONS: [(&str, &str); 21] = [
     ("robots", "do=replace&id=ci&name=ci&hours=24"),
     ("members", "do=add&who=group/dev&permission=delete&repositories=team/old"),
     ("retention", "do=set&repositories=team/*&keep=5&unpulled=30&tags=pr-* rc-*"),
+    ("retention", "do=protect&repositories=team/*&tags=v* rc-*"),
     ("retention", "do=tags&repository=team/app&tags=immutable"),
     ("gates", "do=set&pattern=team/*&mode=warn&severity=critical&fixed=on&open=on&key=KEY"),
     ("gates", "do=except&pattern=team/*&kind=package&target=zlib&reason=not used&owner=ops&until=2099-01-01"),
@@ -50,13 +51,14 @@ const CREATIONS: [(&str, &str); 21] = [
     ("quotas", "do=set&quota=repositories&limit=500"),
     ("users", "do=create&name=carol"),
 ];
-const REMOVALS: [(&str, &str); 17] = [
+const REMOVALS: [(&str, &str); 18] = [
     ("quotas", "do=reset&quota=bytes&repositories=team/*"),
     ("webhooks", "do=delete&name=chat"),
     ("caches", "do=delete&prefix=hub"),
     ("recalls", "do=delete&digest=DIGEST"),
     ("gates", "do=end-exception&pattern=team/*&kind=package&target=zlib"),
     ("gates", "do=delete&pattern=team/*"),
+    ("retention", "do=unprotect&repositories=team/*"),
     ("retention", "do=delete&repositories=team/*"),
     ("robots", "do=revoke&id=ci&name=ci"),
     ("members", "do=remove&who=group/dev&permission=push&repositories=team/*"),
@@ -222,7 +224,13 @@ fn an_edit_begins_with_the_present_values_and_keeps_what_its_form_lacks() {
     assert_eq!(shoal("webhook show chat"), before, "{command}");
     let moved = root.send("webhooks", "do=update&name=chat&url=http://127.0.0.1:2/x", "");
     assert!(moved.assert_status(400).text().contains("is for another server"));
-    root.send("webhooks", "do=update&name=chat&url=http://127.0.0.1:1/y", "").assert_status(200);
+    let save_with_loss = |topic: &str, query: &str, dropped: &str| {
+        let (before, preview) = (root.rows(topic), root.send(topic, query, "").assert_status(200).text());
+        assert!(preview.contains(dropped) && root.rows(topic) == before, "{preview}");
+        let command = preview.split(r#""previewed" value=""#).nth(1).and_then(|rest| rest.split('"').next());
+        root.send(topic, query, &command.expect("a button").replace("&#39;", "'")).assert_status(200);
+    };
+    save_with_loss("webhooks", "do=update&name=chat&url=http://127.0.0.1:1/y", "drops kind: tag.moved");
     let shown = shoal("webhook show chat -o json");
     assert!(
         shown.contains("pr-*") && shown.contains("(encrypted)") && !shown.contains("tag.moved"),
@@ -233,9 +241,9 @@ fn an_edit_begins_with_the_present_values_and_keeps_what_its_form_lacks() {
     let command = root.command("caches", "do=update&prefix=hub");
     assert!(command.ends_with("--unset tag-ttl --cool-down 90d"), "{command}");
     shoal(command.trim_start_matches("shoal "));
-    root.send("caches", "do=update&prefix=hub&cool_down=3d", "").assert_status(200);
-    assert!(root.rows("caches").contains("cool-down of 3 days refuses new images"));
-    root.send("caches", "do=update&prefix=hub&deny=old/*", "").assert_status(200);
+    root.send("caches", "do=update&prefix=hub&cool_down=90d&tag_ttl=1h", "").assert_status(200);
+    assert!(root.rows("caches").contains("cool-down of 90 days refuses new images"));
+    save_with_loss("caches", "do=update&prefix=hub&deny=old/*", "drops cool-down");
     assert!(!root.rows("caches").contains("cool-down") && root.rows("caches").contains("not old/*"));
     root.get("/settings/caches?do=update&prefix=other").assert_status(404);
 }
@@ -419,6 +427,7 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         ("retention", "do=set&repositories=payroll/app&keep=1"),
         ("retention", "do=set&repositories=payroll/*&keep=1"),
         ("retention", "do=set&repositories=*&keep=1"),
+        ("retention", "do=protect&repositories=payroll/*"),
         ("retention", "do=delete&repositories=payroll/*"),
         ("retention", "do=delete&repositories=payroll/app"),
         ("retention", "do=tags&repository=payroll/app&tags=immutable"),
@@ -441,4 +450,6 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
     ];
     submit(&node.anonymous(), "/repositories/payroll/app", &lead.cookie, &deletion).assert_status(403);
     assert_eq!(topics.map(|topic| root.rows(topic)), before);
+    let left = lead.send("members", "do=remove&who=lead&permission=admin&repositories=team/*", "");
+    assert!(left.assert_status(200).text().contains("Saved"), "she has no list to return to");
 }

@@ -141,3 +141,54 @@ fn descriptions_and_differences_stay_text() {
         shop.get(&format!("/repositories/shop/app:v2?view=compare&with={other}")).assert_status(status);
     }
 }
+
+#[test]
+fn an_index_is_compared_by_platform_and_a_refused_promotion_leaves_nothing() {
+    let shop = Shop::start();
+    let root = shop.node.root();
+    let platform = |name: &str| {
+        // As in a cache, only the index names the platform.
+        let image = root.push_image("shop/app", name);
+        let mut entry = content::descriptor(content::media_type::IMAGE, &image.manifest);
+        entry["platform"] = json!({"os": "linux", "architecture": name});
+        entry
+    };
+    let shared = platform("riscv64");
+    for (tag, entries) in [("v1", [platform("arm64"), shared.clone()]), ("v2", [shared, platform("arm64")])] {
+        let index =
+            json!({"schemaVersion": 2, "mediaType": content::media_type::INDEX, "manifests": entries});
+        root.put_manifest("shop/app", tag, content::media_type::INDEX, &content::json_bytes(&index))
+            .assert_status(201);
+    }
+    let compared = shop.get("/repositories/shop/app:v2?view=compare&with=v1").text();
+    assert_has(
+        &compared,
+        &["0 B new", "This shows only linux/riscv64. Other platforms differ: linux/arm64."],
+    );
+
+    shop.shoal("repo update prod/* --immutable-tags");
+    root.push_image("prod/app", "v1");
+    let refused = shop.copy("shop/app:v2", &[("repository", "prod/app"), ("tag", "v1")]);
+    assert_has(&refused.assert_status(409).text(), &["the tag v1 is immutable"]);
+    let left = root.get("/api/v1/images?repository=prod/app&parts=true").send().json();
+    assert_eq!(left["images"].as_array().map(Vec::len), Some(1), "{left}");
+}
+
+#[test]
+fn the_values_of_a_chart_are_hidden_while_a_gate_refuses_it() {
+    let (shop, folder) = (Shop::start(), tempfile::tempdir().expect("a folder"));
+    let config = br#"{"name":"web","version":"1","description":"A shop"}"#;
+    let archive = tests::feeds::gzip(&tests::layout::tar(&[("web/values.yaml", 0o644, b"replicas: 7\n")]));
+    let mut chart = content::image(config, &[&archive]);
+    chart["config"]["mediaType"] = json!("application/vnd.cncf.helm.config.v1+json");
+    chart["layers"][0]["mediaType"] = json!("application/vnd.cncf.helm.chart.content.v1.tar+gzip");
+    for blob in [&config[..], &archive] {
+        shop.node.root().push_blob("prod/web", blob);
+    }
+    shop.node.root().put_image("prod/web", "1", &content::json_bytes(&chart));
+    assert_has(&shop.get("/repositories/prod/web:1").text(), &["A shop", "replicas: 7"]);
+    std::fs::write(folder.path().join("key"), PUBLIC_KEY).expect("a file");
+    shop.shoal(&format!("gate set prod/* --key {}", folder.path().join("key").display()));
+    let page = shop.get("/repositories/prod/web:1").text();
+    assert!(page.contains("A shop") && !page.contains("replicas"), "{page}");
+}

@@ -5,6 +5,9 @@ use proto::admin::images::AboutImage;
 use crate::link::is_plain_https;
 use crate::text::{shorten, visible};
 
+/// In characters.
+const MAX_DESCRIPTION: usize = 1000;
+
 #[derive(Default)]
 pub(super) struct About {
     pub(super) description: Option<String>,
@@ -19,7 +22,9 @@ impl About {
     pub(super) fn new(AboutImage { description, source, license, revision }: &AboutImage) -> Self {
         let source_address = source.clone().filter(|source| is_plain_https(source));
         Self {
-            description: description.as_deref().map(visible),
+            description: description
+                .as_ref()
+                .map(|text| visible(&text.chars().take(MAX_DESCRIPTION).collect::<String>())),
             source: source_address
                 .as_deref()
                 .map_or(source.as_deref(), |link| link.strip_prefix("https://"))

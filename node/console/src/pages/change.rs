@@ -3,6 +3,7 @@
 use askama::Template;
 
 use crate::frame::Frame;
+use crate::text::visible;
 
 #[derive(Template)]
 #[template(path = "change.html")]
@@ -26,4 +27,19 @@ pub(super) struct ChangeForm {
     pub(super) button: &'static str,
     /// Name that the user must type, because the change cannot be undone.
     pub(super) typed: Option<String>,
+}
+
+impl ChangePage {
+    /// For a change whose list the user may no longer open.
+    pub fn saved(frame: Frame, remarks: Vec<String>) -> Self {
+        let facts = remarks.iter().map(|remark| visible(remark)).collect();
+        Self {
+            title: "Saved".to_owned(),
+            facts,
+            form: None,
+            command: None,
+            back: ("Overview", frame.home()),
+            frame,
+        }
+    }
 }

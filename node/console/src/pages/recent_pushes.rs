@@ -26,7 +26,11 @@ pub(super) fn rows(frame: &Frame, pushes: &[RecentPush], now_ms: u64) -> Vec<Pus
                 ..row
             },
             gate: gate.as_ref().and_then(GateVerdict::new),
-            no_gate: if gate.as_ref().is_some_and(|gate| gate.is_allowed) { "no gate" } else { "unknown" },
+            no_gate: match gate {
+                None => "unknown",
+                Some(gate) if gate.is_allowed => "no gate",
+                Some(_) => "recalled",
+            },
         }
     };
     pushes.iter().map(row).collect()

@@ -24,6 +24,7 @@ use store::stored_manifest::stored_manifest;
 use super::about::{Texts, about};
 use super::helm_chart;
 use super::info::ImageReader;
+use super::list::is_refused;
 use crate::names::{AuthorizedImage, find_image};
 use crate::{Control, Error, Result};
 
@@ -46,12 +47,15 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageQuery) -> Result
         texts.push(raw.config.labels.clone());
         details.configuration = Some(raw.into());
     }
-    let may_read_layers =
-        details.image.recalled.is_none() && actor.may(Ecr::GetDownloadUrlForLayer, &repository)?;
-    if let Some((chart, of_chart)) = helm_chart::read(control, &repository, &manifest, may_read_layers).await
-    {
-        details.chart = Some(chart);
-        texts.push(of_chart);
+    if helm_chart::is_chart(&manifest) {
+        // The values are in a layer.
+        let may_read_layers = details.image.recalled.is_none()
+            && actor.may(Ecr::GetDownloadUrlForLayer, &repository)?
+            && is_refused(control, &repository, &digest).await == Some(false);
+        let (chart, of_chart) =
+            helm_chart::read(control, &repository, &manifest, may_read_layers).await.unzip();
+        details.chart = chart;
+        texts.extend(of_chart);
     }
     texts.extend(texts_of_platform(control, &repository, &details.images).await.unwrap_or_default());
     details.about = about(&texts);

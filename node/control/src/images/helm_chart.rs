@@ -18,14 +18,18 @@ const CONTENT_TYPE: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 const MAX_UNPACKED_BYTES: u64 = 8 << 20;
 const MAX_VALUES_BYTES: u64 = 512 << 10;
 
-/// Also returns the chart's annotations. `None`: the manifest is no chart, or no node sends its configuration in time.
+pub(super) fn is_chart(manifest: &Manifest) -> bool {
+    manifest.blobs.first().is_some_and(|blob| blob.media_type == CONFIGURATION_TYPE)
+}
+
+/// Also returns the chart's annotations. `None`: no node sends its configuration in time.
 pub(super) async fn read(
     control: &Control,
     repository: &RepositoryId,
     manifest: &Manifest,
     with_values: bool,
 ) -> Option<(HelmChart, Texts)> {
-    let configuration = manifest.blobs.first().filter(|blob| blob.media_type == CONFIGURATION_TYPE)?;
+    let configuration = manifest.blobs.first()?;
     let chart: Value = serde_json::from_slice(
         &store::configuration::configuration(&control.store, repository, &configuration.digest).await?,
     )

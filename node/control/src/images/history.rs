@@ -95,3 +95,15 @@ pub async fn current_image(
     actor.require_in_advance(Ecr::PutImage, repository, Some(tag))?;
     Ok(state::tag::tag(&control.metadata.read().await?, repository, tag)?.map(|record| record.digest))
 }
+
+/// Like [`current_image`]. Also `None` if the tag is immutable.
+#[boxed]
+pub async fn replaceable_image(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    tag: &Tag,
+) -> Result<Option<Digest>> {
+    let current = current_image(control, actor, repository, tag).await?;
+    Ok(current.xor(super::immutable_image(control, repository, tag).await?))
+}

@@ -133,6 +133,12 @@ async fn copy_image(
     }
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
     actor.require_on_image(Ecr::PutImage, to, &all_tags)?;
+    // The image is stored last, so the same refusal by apply would leave its platforms and signatures in the target.
+    for tag in tags.iter().filter(|tag| is_own_tag(tag, &digest)) {
+        if immutable_image(control, to, tag).await?.is_some_and(|present| present != digest) {
+            return Err(Error::conflict(store::ManifestRefusal::TagImmutable(tag.clone())));
+        }
+    }
     let (scenario, immutable_tags) = (Scenario::CreateOnPush, ImmutableTags::RefuseImage);
     let kind = if purpose == Purpose::Move { CopyKind::Move } else { CopyKind::Promotion };
     let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by: actor.author() };
@@ -141,6 +147,17 @@ async fn copy_image(
         Err(ImageCopyError::NotFound) => Err(ImageError::NotFound.into()),
         Err(refusal) => Err(Error::Conflict(error_chain(&refusal))),
     }
+}
+
+/// Returns the image of a tag that exists and cannot move.
+pub(crate) async fn immutable_image(
+    control: &Control,
+    id: &RepositoryId,
+    tag: &Tag,
+) -> Result<Option<Digest>> {
+    let reader = control.metadata.read().await?;
+    let Some(record) = state::tag::tag(&reader, id, tag)? else { return Ok(None) };
+    Ok(state::image::immutability::is_immutable(&reader, id, tag)?.then_some(record.digest))
 }
 
 /// The replication would repeat the deletion of the source in the target.

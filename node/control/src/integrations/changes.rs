@@ -121,6 +121,7 @@ async fn store<T: IntegrationSettings>(
     let filter = settings.selection();
     let patterns = [&filter.repositories[..], &filter.except_repositories].concat();
     let team = manager.team_for(team, filter).await?;
+    names::refuse_namesake::<T>(manager, edit.id, team.as_ref()).await?;
     let (mut difference, secret) = settings.store(manager, edit, team.clone()).await?;
     difference.notes = unmatched::notes(control, actor, registry, &patterns);
     difference.notes.extend(is_paused.then(|| format!("it is paused until `shoal job resume {job}`")));

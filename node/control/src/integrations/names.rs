@@ -52,6 +52,24 @@ pub(super) fn for_update(
     choose(managed(manager, all), name, team)?.map_or_else(|| find(manager, all, name, None), Ok)
 }
 
+/// Fails if the webhook `id` would come to a team that has one of the same name.
+pub(super) async fn refuse_namesake<T: IntegrationSettings>(
+    manager: &Manager<'_>,
+    id: &DocumentId,
+    team: Option<&GrantPattern>,
+) -> Result<()> {
+    let Some(team) = team else { return Ok(()) };
+    let is_namesake =
+        |(other, own): &Entry| other != id && name_of(other) == name_of(id) && own.as_ref() == Some(team);
+    if teams_of_all::<T>(manager).await?.iter().any(is_namesake) {
+        return Err(Error::Conflict(format!(
+            "the team {team} has a webhook named {}: remove that one first",
+            name_of(id)
+        )));
+    }
+    Ok(())
+}
+
 /// Returns the id of the webhook that a request replaces or creates.
 pub(super) async fn for_set(
     manager: &Manager<'_>,

@@ -37,9 +37,12 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> Result<Res
     if other.is_empty() {
         return Ok(reply::html(StatusCode::OK, render(&page)));
     }
-    let platform = new.platform.as_ref().unwrap_or(&new.details).image.platforms.first().cloned();
-    let old = async { read(request, &other_image(image, &other)?, &platform.unwrap_or_default()).await };
+    let old = async { read(request, &other_image(image, &other)?, new.platform_name()).await };
     Ok(match old.await {
+        Ok(old) if old.platform_name() != new.platform_name() && request.query.get("platform").is_empty() => {
+            let new = read(request, image, old.platform_name()).await?;
+            reply::html(StatusCode::OK, render(&page.with_images(&old, &new)))
+        }
         Ok(old) => reply::html(StatusCode::OK, render(&page.with_images(&old, &new))),
         Err(error) => {
             let reason = error.to_string();

@@ -1,11 +1,13 @@
 //! `?do=copy`: gives an image another tag, or promotes it to another repository, as `shoal image copy` does.
 
+use std::time::Duration;
+
 use ::console::frame::Section;
 use ::console::pages::{ChangePage, CopyForm, CopyPage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-use control::{Error, Result, gates, images};
+use control::{Error, Result, gates, images, scans};
 use proto::admin::gate::GateCheck;
 use proto::admin::image::{ImageCopied, ImageCopyRequest};
 use proto::admin::scan::ScanRequest;
@@ -18,6 +20,10 @@ use super::images::details;
 use super::reply;
 use super::request::PageRequest;
 use crate::api::status_code::status_code;
+
+/// Longest time for which the result of a copy waits for the scan that a gate needs.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+const SCAN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn ask(request: &PageRequest, image: &ImageName) -> Result<Response> {
     let (name, repository) = (image.to_string(), request.query.get("repository").to_owned());
@@ -64,10 +70,14 @@ async fn copy_if_confirmed(
 ) -> Result<Option<ImageCopied>> {
     let (control, actor) = (request.control(), &request.actor);
     let repository: RepositoryName = form.repository.parse().map_err(Error::invalid)?;
+    if form.tag.is_empty() && repository == image.repository {
+        return Err(Error::invalid("give the new tag, such as stable"));
+    }
     if !form.tag.is_empty() {
         let tag: Tag = form.tag.parse().map_err(Error::invalid)?;
         let present =
-            images::history::current_image(control, actor, &request.repository(&repository), &tag).await?;
+            images::history::replaceable_image(control, actor, &request.repository(&repository), &tag)
+                .await?;
         form.replaced = present
             .map(|digest| digest.to_string())
             .filter(|digest| *digest != form.digest && confirmed != format!("{}@{digest}", form.target()));
@@ -89,5 +99,20 @@ async fn gate_of(request: &PageRequest, copied: &ImageCopied) -> Option<GateChec
     let name: RepositoryName = copied.image.split(':').next()?.parse().ok()?;
     request.actor.may(Ecr::DescribeImageScanFindings, &request.repository(&name)).ok()?.then_some(())?;
     let query = ScanRequest { registry: request.registry_name(), image: format!("{name}@{}", copied.digest) };
-    gates::check(request.control(), &request.actor, query).await.ok()
+    let (control, actor) = (request.control(), &request.actor);
+    let first = gates::check(control, actor, query.clone()).await.ok()?;
+    if first.reasons.is_empty() {
+        return Some(first);
+    }
+    // The check has requested a scan of the copy, which is quick if the source was scanned.
+    let scan_ends = async {
+        while scans::findings(control, actor, query.clone())
+            .await
+            .is_ok_and(|found| found.scan.status == "IN_PROGRESS")
+        {
+            tokio::time::sleep(SCAN_POLL_INTERVAL).await;
+        }
+    };
+    _ = tokio::time::timeout(SCAN_TIMEOUT, scan_ends).await;
+    gates::check(control, actor, query).await.ok()
 }

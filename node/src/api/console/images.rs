@@ -25,7 +25,10 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> Result<Res
     let (details, platform) = with_platform(request, image, request.query.get("platform")).await?;
     let (mut gate, mut scan) = (None, None);
     let mut rights = rights(request, image)?;
-    let may_copy = rights.may_read_layers && !request.control().is_edge();
+    let may_copy = rights.may_read_layers
+        && !request.control().is_edge()
+        && !details.image.archived
+        && details.image.recalled.is_none();
     let repository = request.repository(&image.repository);
     rights.may_protect =
         rights.may_delete && request.actor.changing_protection().may(Ecr::BatchDeleteImage, &repository)?;

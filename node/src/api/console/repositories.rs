@@ -106,7 +106,6 @@ pub(super) fn permissions(request: &PageRequest, name: &RepositoryName) -> Resul
 
 /// A repository has the description of its newest image with a tag.
 pub(super) async fn about(request: &PageRequest, name: &RepositoryName) -> Option<AboutImage> {
-    request.actor.may(Ecr::BatchGetImage, &request.repository(name)).ok()?.then_some(())?;
     let query = ImageListQuery {
         registry: request.registry_name(),
         repository: name.to_string(),
@@ -115,5 +114,12 @@ pub(super) async fn about(request: &PageRequest, name: &RepositoryName) -> Optio
         ..ImageListQuery::default()
     };
     let newest = images::list::list(request.control(), &request.actor, query).await.ok()?.images.pop()?;
-    Some(details(request, &format!("{name}:{}", newest.tags.first()?)).await.ok()?.about)
+    let tag = newest.tags.first()?;
+    // The user has not asked for this image, so the audit log must get no denial.
+    request
+        .actor
+        .may_with_tag(Ecr::BatchGetImage, &request.repository(name), tag.parse().ok()?)
+        .ok()?
+        .then_some(())?;
+    Some(details(request, &format!("{name}:{tag}")).await.ok()?.about)
 }

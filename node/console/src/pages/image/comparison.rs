@@ -1,7 +1,7 @@
 //! Two images side by side: their layers, configuration, packages and findings.
 
 use askama::Template;
-use proto::admin::images::{ImageDetails, LayerInfo};
+use proto::admin::images::{ImageDetails, LayerInfo, PlatformImage};
 use proto::finding::{Finding, Report};
 
 use super::difference::{self, Change, findings_without, layers_without};
@@ -30,6 +30,13 @@ pub struct ComparedImage {
 impl ComparedImage {
     fn shown(&self) -> &ImageDetails {
         self.platform.as_ref().unwrap_or(&self.details)
+    }
+
+    /// Returns the platform of the image that is compared. Only its index knows that of a cached one. Empty: unknown.
+    pub fn platform_name(&self) -> &str {
+        let shown = &self.shown().image;
+        let entry = self.details.images.iter().find(|entry| entry.digest == shown.digest);
+        entry.map(|entry| &entry.platform).or(shown.platforms.first()).map_or("", String::as_str)
     }
 
     /// Returns a part of the image, or a sentence that says why it is unknown.
@@ -106,8 +113,11 @@ impl ComparisonPage {
             self.place.platforms(&self.frame, &parameters, &new.details.images, &new.shown().image.digest);
         let swapped =
             self.frame.link(&format!("/repositories/{}", old.name), &[parameters[0], ("with", &new.name)]);
-        let sections =
-            vec![layers(old, new), findings(old, new), packages(old, new), configuration(old, new)];
+        let mut sections = vec![layers(old, new), configuration(old, new)];
+        // Charts and other artifacts have no packages.
+        if [old, new].iter().any(|image| image.shown().image.artifact_type.is_none()) {
+            sections.splice(1..1, [findings(old, new), packages(old, new)]);
+        }
         Self {
             platforms,
             swapped,
@@ -119,13 +129,26 @@ impl ComparisonPage {
 }
 
 fn notes(old: &ComparedImage, new: &ComparedImage) -> Vec<String> {
-    let platforms = [old, new].map(|image| shorten(&image.shown().image.platforms.join(", ")));
+    let platforms = [old, new].map(|image| shorten(image.platform_name()));
     let mut notes = Vec::new();
     if old.details.image.digest == new.details.image.digest {
         notes.push("Both names are of the same image.".to_owned());
     }
     if platforms[0] != platforms[1] && platforms.iter().all(|platform| !platform.is_empty()) {
         notes.push(format!("This compares two platforms: {} with {}.", platforms[0], platforms[1]));
+    }
+    let is_other = |entry: &&PlatformImage| {
+        entry.digest != new.shown().image.digest
+            && old.details.images.iter().all(|own| own.digest != entry.digest)
+    };
+    let others: Vec<_> =
+        new.details.images.iter().filter(is_other).map(|entry| entry.platform.as_str()).collect();
+    if !others.is_empty() && !old.details.images.is_empty() {
+        notes.push(format!(
+            "This shows only {}. Other platforms differ: {}.",
+            platforms[1],
+            shorten(&others.join(", "))
+        ));
     }
     let partly =
         [old, new].into_iter().filter(|image| image.shown().image.partly_scanned && image.report.is_ok());

@@ -45,7 +45,7 @@ pub fn listing(status: &BackupStatus, now_ms: u64) -> Listing {
             title: "Schedule",
             columns: &["Target", "Every", "Next", "State"],
             rows: Vec::from_iter(schedule),
-            empty: "No backups are scheduled. `shoal backup schedule TARGET --every 6h` starts them.",
+            empty: "No backups are scheduled. `shoal backup schedule /mnt/backup --every 6h` starts them.",
         },
         Table {
             title: "Last backup",

@@ -181,6 +181,11 @@ pub struct Listing {
 }
 
 impl Listing {
+    /// The last table needs no title if it is the only one.
+    fn has_titles(&self) -> bool {
+        self.tables.iter().rev().skip(1).any(Table::is_shown)
+    }
+
     fn new(command: impl Into<String>, tables: Vec<Table>) -> Self {
         Self { tables, command: command.into(), ..Self::default() }
     }
@@ -269,12 +274,10 @@ pub struct Preview {
 }
 
 impl Preview {
-    /// Returns the preview of a form that drops something. The command `update` would keep it.
+    /// Returns the preview of a form that drops something. The command `update`, if there is one, would keep it.
     pub fn of_loss(difference: &Difference, update: &str) -> Self {
-        let summary = vec![
-            "Nothing is saved yet: this drops some of the present settings.".to_owned(),
-            format!("`{update}` changes only what it names."),
-        ];
+        let mut summary = vec!["Nothing is saved yet: this drops some of the present settings.".to_owned()];
+        summary.extend((!update.is_empty()).then(|| format!("`{update}` changes only what it names.")));
         Self {
             summary,
             changes: difference.lines().iter().map(|line| crate::text::visible(line)).collect(),

@@ -2,6 +2,7 @@
 
 use proto::admin::lifecycle::LifecyclePlan;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, LifecyclePolicyInfo, Retention};
+use proto::admin::rules::ImmutablePattern;
 use proto::admin::setting::Changed;
 use proto::lifecycle::words::describe_document;
 use proto::settings::TagMutability;
@@ -58,6 +59,32 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             ..DELETION
         },
         Form {
+            name: "protect",
+            title: "Make tags immutable",
+            text: "A push cannot move these tags, also in later repositories. Retention rules can still delete their images.",
+            command: "shoal repo update --immutable-tags",
+            fields: &[
+                field("repositories", "Repositories").required().example("team/*").hint("A pattern with *."),
+                field("tags", "Only tags like")
+                    .input(Input::Words)
+                    .argument("--tag {}")
+                    .example("v*")
+                    .hint("Empty: all."),
+            ],
+            done: "The tags are immutable.",
+            ..OFFERED
+        },
+        Form {
+            name: "unprotect",
+            title: "Let the tags of {repositories} move again?",
+            text: "Other patterns, and the settings of single repositories, still apply.",
+            command: "shoal repo update --mutable-tags",
+            fields: &[hidden("repositories")],
+            button: "Remove",
+            done: "The pattern is removed.",
+            ..DELETION
+        },
+        Form {
             name: "tags",
             title: "Tags of {repository}",
             command: "shoal repo update",
@@ -81,7 +108,7 @@ fn rules(policy: Option<&str>) -> Cell {
 }
 
 pub fn listing(
-    patterns: &LifecyclePatterns,
+    (patterns, immutable): (&LifecyclePatterns, &[ImmutablePattern]),
     repositories: &[(LifecyclePolicyInfo, TagMutability)],
 ) -> Listing {
     let actions = |name: &str, has_rules: bool| {
@@ -108,7 +135,20 @@ pub fn listing(
     };
     let later = patterns.patterns.iter().map(of_pattern).collect();
     let existing = repositories.iter().map(of_repository).collect();
+    let of_immutable = |ImmutablePattern { pattern, tags, .. }: &ImmutablePattern| Row {
+        cells: vec![
+            Cell::code(pattern),
+            if tags.is_empty() {
+                Cell::text("all")
+            } else {
+                Cell::lines(tags.iter().map(ToString::to_string))
+            },
+        ],
+        actions: vec![action("Remove", "unprotect", &[("repositories", pattern)])],
+    };
+    let immutable = immutable.iter().map(of_immutable).collect();
     let tables = vec![
+        Table { title: "Immutable tags", columns: &["Pattern", "Tags"], rows: immutable, empty: "" },
         Table { title: "New repositories", columns: &["Pattern", "Rules"], rows: later, empty: "" },
         Table {
             title: "Repositories",

@@ -66,7 +66,7 @@ impl Leadership {
             ] {
                 all.retain(|one| remains(&one.team, team, others));
                 if !all.is_empty() {
-                    let names = self.names(&all);
+                    let names = self.names(&all, team);
                     notes.push(format!(
                         "the team {team} {event} {noun} that go on working: {names}. `{command}` ends one"
                     ));
@@ -76,12 +76,19 @@ impl Leadership {
         Ok(notes)
     }
 
-    fn names(&self, all: &[Belonging]) -> String {
+    /// What belongs to a wider or narrower team than `team` is named with that team.
+    fn names(&self, all: &[Belonging], team: &GrantPattern) -> String {
         let is_visible = |one: &&Belonging| {
             self.visible.as_ref().is_none_or(|own| own.iter().any(|team| team.includes(one.team.as_str())))
         };
-        let mut names: Vec<_> =
-            all.iter().filter(is_visible).take(MAX_NAMED).map(|one| one.name.clone()).collect();
+        let name = |one: &Belonging| {
+            if one.team == *team {
+                one.name.clone()
+            } else {
+                format!("{} of the team {}", one.name, one.team)
+            }
+        };
+        let mut names: Vec<_> = all.iter().filter(is_visible).take(MAX_NAMED).map(name).collect();
         let rest = all.len() - names.len();
         names.extend((rest > 0).then(|| format!("{rest} that an administrator can list")));
         names.join(", ")

@@ -226,7 +226,7 @@ pub(super) async fn find(
         robot_owner::require_for_some(iam, &delegation, action, &owner)?;
         iam.owner_exists(&reader, &owner)?;
         return Err(Error::NotFound(
-            "this user has no such robot token: see `shoal robot list`, or name the token's user with --of",
+            "this user has no such robot token that you may manage: see `shoal robot list`, or name the token's user with --of",
         ));
     };
     // A Deny on a lead's own user also applies to the tokens of her teams.

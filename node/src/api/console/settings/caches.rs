@@ -7,7 +7,7 @@ use control::{Error, Result};
 use proto::admin::caches::{CacheTarget, NewCache};
 use serde_json::json;
 
-use super::{Change, PageRequest, Values, parse_optional, update};
+use super::{Change, PageRequest, Values, parse_optional, preview_of_edit, previewing, update};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = CacheQuery { registry: request.registry_name(), prefix: None };
@@ -22,7 +22,7 @@ pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     Ok(page::details(&all, &shown, request.now_ms()))
 }
 
-pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
     let (control, actor) = (request.control(), &request.actor);
     let (registry, prefix) = (request.registry_name(), form.optional("prefix"));
     match form.form.name {
@@ -39,6 +39,16 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
                 "user": form.optional("user"), "password": form.optional("password"),
             });
             let update = update(request, form.get("prefix"), form, changes);
+            if !is_previewed {
+                let planned =
+                    caches::changes::update(control, &previewing(request), Mode::DryRun, update.clone())
+                        .await?;
+                if let Some(preview) =
+                    preview_of_edit(&planned.difference, form.optional("password").is_some())
+                {
+                    return Ok(preview);
+                }
+            }
             Ok(Change::Saved(
                 caches::changes::update(control, actor, Mode::Store, update).await?.difference.remarks(),
             ))

@@ -18,6 +18,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use ::console::frame::Section;
+use ::console::pages::ChangePage;
 use ::console::pages::settings::{
     FilledForm, Form, FormPage, ListPage, ListQuery, Listing, Outcome, OutcomePage, Preview, SettingsFrame,
     Topic,
@@ -29,7 +30,7 @@ use axum::response::Response;
 use control::access::iam::{self, AccountQuery};
 use control::{Error, Result};
 use proto::admin::iam::{Done, IamCall};
-use proto::admin::setting::SettingUpdate;
+use proto::admin::setting::{Difference, SettingUpdate};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -146,13 +147,17 @@ pub(super) async fn submit(
         Topic::Groups => groups::change(request, &form).await,
         Topic::Gates => gates::change(request, &form, is_previewed).await,
         Topic::Recalls => recalls::change(request, &form, is_previewed).await,
-        Topic::Caches => caches::change(request, &form).await,
+        Topic::Caches => caches::change(request, &form, is_previewed).await,
         Topic::Webhooks => webhooks::change(request, &form, is_previewed).await,
         Topic::Quotas => quotas::change(request, &form).await,
         Topic::Imports | Topic::Exports | Topic::Backups | Topic::Audit => Err(NO_SUCH_CHANGE),
     };
     let frame = frame(request, topic);
     Ok(match result {
+        // The user has ended her own access to the list.
+        Ok(Change::Saved(remarks)) if !request.may_open(topic)? => {
+            reply::html(StatusCode::OK, render(&ChangePage::saved(frame.frame, remarks)))
+        }
         Ok(Change::Saved(remarks)) if !remarks.is_empty() => {
             list_after(request, topic, form.form.name, remarks).await?
         }
@@ -178,6 +183,13 @@ fn update(request: &PageRequest, name: &str, form: &FilledForm, changes: Value) 
     let mut changes = changes.as_object().cloned().unwrap_or_default();
     changes.retain(|_, value| !value.is_null() && *value != json!([]));
     SettingUpdate { registry: request.registry_name(), name: name.to_owned(), changes, unset: form.unset() }
+}
+
+/// Returns the preview of an edit, if it drops something.
+fn preview_of_edit(planned: &Difference, has_secret: bool) -> Option<Change> {
+    let mut preview = Preview::of_loss(planned, "");
+    preview.summary.extend(has_secret.then(|| "Enter the secret again before you save.".to_owned()));
+    planned.needs_confirmation.then_some(Change::Preview(preview))
 }
 
 /// Parses a field. The error names its label.

@@ -4,16 +4,17 @@ use ::console::pages::settings::{FilledForm, ListQuery, Listing, retention};
 use control::documents::Mode;
 use control::lifecycle::patterns::{self, PatternQuery};
 use control::lifecycle::policies::{self, PolicyQuery};
-use control::repositories::immutable_tags;
+use control::repositories::immutable_tags::{self, ImmutableQuery};
 use control::{Error, Result, repositories};
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewRetention};
 use proto::admin::repositories::{RepositoryInfo, RepositoryListQuery, TagMutabilityRequest};
+use proto::admin::rules::NewImmutablePattern;
 use proto::ecr::OperationName as Ecr;
 use proto::grant::GrantPattern;
 use proto::lifecycle::simple_rules::SimpleRules;
 use proto::settings::{TagMutability, matches_wildcards};
 
-use super::{Change, PageRequest, parse, parse_optional, previewing};
+use super::{Change, PageRequest, parse, parse_optional, preview_of_edit, previewing};
 
 /// Maximum number of repositories that one form changes. Each needs a plan, and a browser does not wait long.
 const MAX_CHANGED: usize = 200;
@@ -62,11 +63,16 @@ pub(super) async fn list(request: &PageRequest, query: &ListQuery) -> Result<Lis
             repository.tag_mutability,
         ));
     }
-    Ok(retention::listing(&patterns, &rows))
+    let all = ImmutableQuery { registry: request.registry_name(), pattern: None };
+    let immutable = immutable_tags::list(request.control(), &request.actor, all).await?.patterns;
+    Ok(retention::listing((&patterns, &immutable), &rows))
 }
 
 /// Rules are saved only if `is_previewed`: the user has seen the preview of exactly these values.
 pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
+    if ["protect", "unprotect"].contains(&form.form.name) {
+        return change_immutable_pattern(request, form, is_previewed).await;
+    }
     if form.form.name == "tags" {
         let tag_mutability =
             if form.get("tags") == "mutable" { TagMutability::Mutable } else { TagMutability::Immutable };
@@ -95,6 +101,36 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
     } else {
         set(request, form, pattern, is_previewed).await
     }
+}
+
+async fn change_immutable_pattern(
+    request: &PageRequest,
+    form: &FilledForm,
+    is_previewed: bool,
+) -> Result<Change> {
+    let (control, actor, registry) = (request.control(), &request.actor, request.registry_name());
+    let pattern: GrantPattern = parse(form, "repositories")?;
+    if form.form.name == "unprotect" {
+        let query = ImmutableQuery { registry, pattern: Some(pattern) };
+        return Ok(Change::Saved(
+            immutable_tags::remove(control, actor, Mode::Store, query).await?.difference.notes,
+        ));
+    }
+    if !pattern.as_str().contains('*') {
+        return Err(Error::invalid(
+            "give a pattern such as team/*: one repository has the link Tags in the list",
+        ));
+    }
+    let tags =
+        form.words("tags").iter().map(|tag| tag.parse()).collect::<Result<_, _>>().map_err(Error::invalid)?;
+    let new = NewImmutablePattern { registry, pattern, tags, all_regions: false };
+    if !is_previewed {
+        let planned = immutable_tags::set(control, &previewing(request), Mode::DryRun, new.clone()).await?;
+        if let Some(preview) = preview_of_edit(&planned.difference, false) {
+            return Ok(preview);
+        }
+    }
+    Ok(Change::Saved(immutable_tags::set(control, actor, Mode::Store, new).await?.difference.remarks()))
 }
 
 async fn remove(request: &PageRequest, pattern: String, existing: Vec<String>) -> Result<Change> {

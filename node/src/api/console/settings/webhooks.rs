@@ -8,7 +8,7 @@ use proto::admin::integration::{CreateIntegration, IntegrationRef};
 use proto::integration::{EventFormat, ImageFilter, Webhook};
 use serde_json::{Value, json};
 
-use super::{Change, PageRequest, Values, parse_optional, previewing, update};
+use super::{Change, PageRequest, Values, parse_optional, preview_of_edit, previewing, update};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = RegistryQuery { registry: request.registry_name() };
@@ -25,7 +25,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
                 .await?;
             Ok(Change::Show(Outcome::of_test(form.get("name"), test.failure.as_deref())))
         }
-        "update" => edit(request, form).await,
+        "update" => edit(request, form, is_previewed).await,
         "delete" => integrations::remove::<Webhook>(control, actor, IntegrationRef { registry, name, team })
             .await
             .map(|_| Change::Done),
@@ -55,7 +55,7 @@ pub(super) async fn present(request: &PageRequest) -> Result<Values> {
     ])
 }
 
-async fn edit(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+async fn edit(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
     let new = webhook(form);
     let repositories = Some(new.selection.repositories).filter(|all| !all.is_empty());
     let changes = json!({
@@ -65,6 +65,15 @@ async fn edit(request: &PageRequest, form: &FilledForm) -> Result<Change> {
     });
     let mut update = update(request, form.get("name"), form, changes);
     update.unset.extend(form.is_checked("no_header").then(|| "authorization".to_owned()));
+    if !is_previewed {
+        let planned =
+            changes::update::<Webhook>(request.control(), &previewing(request), Mode::DryRun, update.clone())
+                .await?;
+        if let Some(preview) = preview_of_edit(&planned.difference, form.optional("authorization").is_some())
+        {
+            return Ok(preview);
+        }
+    }
     let changed = changes::update::<Webhook>(request.control(), &request.actor, Mode::Store, update).await?;
     Ok(Change::Saved(changed.difference.remarks()))
 }
