@@ -275,6 +275,13 @@ fn receives(connection: &mut Connection<TcpStream>, wanted: &str) -> bool {
     received.contains(wanted)
 }
 
+fn wait_for_token_uses(node: &Server, person: &Person) {
+    wait_for("the uses of personal tokens", CLUSTER_TIMEOUT, || {
+        let list = shoal(node, &format!("robot list --of {} -o json", person.name));
+        if list.matches("used_ms").count() == 2 { Ok(()) } else { Err(list) }
+    });
+}
+
 #[test]
 fn each_login_ends_in_each_way_at_each_kind_of_node() {
     let folder = TempDir::new().expect("a folder");
@@ -307,10 +314,7 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
     }
     // No other node has seen the tokens of the first person, so the edge must report their use.
     assert_answers(&edge, Contact::Linked, &untouched[..1], &image, now);
-    wait_for("the uses of personal tokens", CLUSTER_TIMEOUT, || {
-        let list = shoal(&full, &format!("robot list --of {} -o json", people[0].name));
-        if list.matches("used_ms").count() == 2 { Ok(()) } else { Err(list) }
-    });
+    wait_for_token_uses(&full, &people[0]);
     cut_off.stop();
     too_old.stop();
 
@@ -333,11 +337,8 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
     for (mut stream, (command, ended)) in
         linked_streams.into_iter().flat_map(|streams| streams.into_iter().zip(ENDS))
     {
-        assert_eq!(
-            receives(&mut stream, "afterwards"),
-            !ended.concat().contains(&ConsoleSession),
-            "{command}"
-        );
+        let has_ended = ended.concat().contains(&ConsoleSession);
+        assert_eq!(receives(&mut stream, "afterwards"), !has_ended, "{command}");
     }
     assert!(!receives(&mut at_removed, "afterwards"));
 
