@@ -82,7 +82,7 @@ async function compareAndPromote(page, facts, images) {
   await page.keyboard.press("Enter");
   await page.getByRole("link", { name: "Compare" }).click();
   await page.getByText("in 1 of 2 layers").waitFor();
-  await page.getByRole("row", { name: "changed Label org.opencontainers.image.version v1 v2" }).waitFor();
+  await page.getByRole("row", { name: /changed Label org.opencontainers.image.version .*v1 .*v2/ }).waitFor();
   await page.getByRole("link", { name: "Details" }).click();
   await page.getByRole("link", { name: "Promote…" }).click();
   await page.getByLabel("To the repository").fill("team/prod");

@@ -17,7 +17,7 @@ module.exports = async (page, facts) => {
   await check("overview");
   await click("link", "Settings");
   const topics = await page.getByRole("navigation", { name: "Settings" }).getByRole("link").allTextContents();
-  assert.deepStrictEqual(topics, ["Members", "Robots", "Retention", "Webhooks"]);
+  assert.deepStrictEqual(topics, ["Members", "Robots", "Retention", "Webhooks", "Audit log"]);
 
   await click("link", "Add member");
   await fill("Who", "colleague");
