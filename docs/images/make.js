@@ -86,10 +86,15 @@ async function pushExamples() {
   ]) {
     await post("iam", { call: "Grant", to, right, repositories });
   }
-  const advisories = path.join(__dirname, "../../node/advisories/tests/real/all.zip");
+  const advisories = fs.mkdtempSync(path.join(os.tmpdir(), "advisories"));
+  fs.copyFileSync(path.join(__dirname, "../../node/advisories/tests/real/all.zip"), path.join(advisories, "all.zip"));
+  // Without a new record, the cluster would warn of old advisories.
+  const affected = [{ package: { ecosystem: "npm", name: "example" }, versions: ["1.0.0"] }];
+  fs.writeFileSync(path.join(advisories, "EXAMPLE-1.json"), JSON.stringify({ id: "EXAMPLE-1", modified: new Date(), affected }));
   execFileSync("shoal", ["vulndb", "import", advisories], { env: { PATH: process.env.PATH, SHOAL_URL: url, SHOAL_PASSWORD: password } });
+  fs.rmSync(advisories, { recursive: true });
   await post("scans/on-push", { repositories: "*", is_on: true });
-  await post("gates", { pattern: "prod/*", gate: { scan: { severity: "CRITICAL", only_fixed: true } } });
+  await post("gates", { pattern: "prod/*", gate: { scan: { severity: "HIGH", unrated: "UNDEFINED" } } });
   const base = layer(7200, { "etc/os-release": 'ID=debian\nVERSION_ID="12"\n' });
   const systems = {};
   for (const [tags, openssl, urllib3] of RELEASES) {
@@ -114,7 +119,7 @@ async function main() {
     ["cluster", "root", "/cluster"],
     ["members", "root", "/settings/members"],
   ]) {
-    const page = await browser.newPage({ baseURL: url, viewport: { width: 1280, height: 800 } });
+    const page = await browser.newPage({ baseURL: url, viewport: { width: 1280, height: 776 } });
     await page.goto(address);
     await page.getByLabel("User").fill(user);
     await page.getByLabel("Password").fill(password);

@@ -27,6 +27,7 @@ const MAX_MS: f64 = 50.0;
 const MAX_SEARCH_MS: f64 = 100.0;
 /// Number of requests for each page, one after another.
 const REQUESTS: u64 = 200;
+const DEVELOPER_PASSWORD: &str = "the-password-of-a-developer";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measures the section `lists`.
@@ -45,12 +46,28 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     let count = 100 * bench.scale.usual_count;
     fill(&server, 0, count).await?;
     report_progress("filled")?;
-    let console = Arc::new(plain.with_cookie(sign_in(&plain).await?));
+    let console = Arc::new(plain.with_cookie(sign_in(&plain, &Cluster::user_and_password()).await?));
     let mut rows = Vec::new();
     for path in paths(count) {
         let target = if path.starts_with("/api/") { &server } else { &console };
         let read = Operation::Read(Read { method: Method::GET, path: path.clone() });
         rows.push(measure_operation(&path, target, read).await?);
+    }
+    // She has pushed nothing, so her first page searches as many events as it can.
+    let password = bench.disk.join("lists-password");
+    std::fs::write(&password, DEVELOPER_PASSWORD)?;
+    cluster.run_operator_command(&[
+        "user",
+        "create",
+        "dev",
+        "--new-password",
+        &password.to_string_lossy(),
+    ])?;
+    cluster.run_operator_command(&["grant", "dev", "push", "other/*"])?;
+    let developer = Arc::new(plain.with_cookie(sign_in(&plain, &format!("dev:{DEVELOPER_PASSWORD}")).await?));
+    for path in ["/", "/access", "/search?q=openssl"] {
+        let read = Operation::Read(Read { method: Method::GET, path: path.to_owned() });
+        rows.push(measure_operation(&format!("{path} as a developer"), &developer, read).await?);
     }
     let key = cluster.run_operator_command(&["access-key", "create", "--output", "json"])?;
     let (key, host): (AccessKey, _) = (serde_json::from_str(&key)?, url.trim_start_matches("http://"));
@@ -122,8 +139,7 @@ async fn measure_operation(
 }
 
 /// Signs in to the web console, and returns the cookie of the session.
-async fn sign_in(server: &client::Target) -> anyhow::Result<HeaderValue> {
-    let login = Cluster::user_and_password();
+async fn sign_in(server: &client::Target, login: &str) -> anyhow::Result<HeaderValue> {
     let (user, password) = login.split_once(':').context("no password")?;
     let form = Bytes::from(format!("user={user}&password={password}"));
     let request = Request::post("/sign-in")
