@@ -51,8 +51,8 @@ pub fn match_package(
     }
 }
 
-/// Compares an installed version with a person's. The epoch counts only if she gave one: advisories of upstream projects
-/// know none. `None`: they cannot be compared.
+/// Compares an installed version with a person's. Ignores the epoch unless she gave one: advisories of upstream projects
+/// have none. `None`: they cannot be compared.
 fn compare(order: VersionOrder, installed: &str, limit: &str) -> Option<Ordering> {
     let limit = plain_text(limit);
     let limit = bare_version(limit.trim_start_matches(['<', ' ']))?;

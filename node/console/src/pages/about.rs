@@ -1,4 +1,4 @@
-//! What a pusher says about an image, for `about.html`. It stays text.
+//! The description, source, revision and licence of an image, for `about.html`. A pusher wrote them, so they stay text.
 
 use proto::admin::images::AboutImage;
 

@@ -30,7 +30,7 @@ pub(super) struct ChangeForm {
 }
 
 impl ChangePage {
-    /// For a change whose list the user may no longer open.
+    /// Returns the page after a change that has ended the user's access to its list.
     pub fn saved(frame: Frame, remarks: Vec<String>) -> Self {
         let facts = remarks.iter().map(|remark| visible(remark)).collect();
         Self {

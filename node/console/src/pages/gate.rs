@@ -1,4 +1,4 @@
-//! What a gate says about an image.
+//! The verdict of a gate on an image.
 
 use proto::admin::gate::GateCheck;
 

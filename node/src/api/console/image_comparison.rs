@@ -1,4 +1,4 @@
-//! `/repositories/NAME:TAG?view=compare&with=OTHER`: what has changed since another image.
+//! `/repositories/NAME:TAG?view=compare&with=OTHER`: the changes since another image.
 
 use ::console::frame::Section;
 use ::console::pages::{ComparedImage, ComparisonPage, PAGE_SIZE, main_tag};

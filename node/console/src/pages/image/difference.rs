@@ -1,4 +1,4 @@
-//! What differs between two images. Pure functions.
+//! Finds the differences between two images. Pure functions.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
