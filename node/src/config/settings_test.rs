@@ -229,6 +229,18 @@ fn what_other_nodes_get_has_a_rate_and_slots_for_each_class_of_links() {
 }
 
 #[test]
+fn a_private_certificate_has_the_names_by_which_other_nodes_know_this_one() {
+    let arguments = ["--tls=private", "--peers=a.example:5001", "--peer-addresses=outside.example:5001"];
+    let Some(control::certificates::TlsSettings::Private(names)) = load(&arguments, &[]).expect("valid").tls
+    else {
+        panic!("the cluster's own authority");
+    };
+    for name in ["a.example", "outside.example"] {
+        assert!(names.contains(&name.parse().expect("a name")), "{name} is not in {names:?}");
+    }
+}
+
+#[test]
 fn each_wrong_setting_of_tls_says_what_to_do() {
     let acme = [("SHOAL_TLS", "acme"), ("SHOAL_ACME_ACCEPT_TERMS", "true"), ("SHOAL_TLS_NAMES", "a.example")];
     assert!(load(&[], &acme).is_ok());

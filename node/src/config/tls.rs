@@ -111,9 +111,8 @@ fn own_names(config: &Config, values: &Values, mistakes: &mut Vec<String>) -> Tl
     } else {
         addresses.push(config.listen.ip());
     }
-    let hosts = config
-        .peer_addresses
-        .iter()
+    // All of `--peers`: the node learns only later which entry is its own, and each full node can sign any name anyway.
+    let hosts = (config.peer_addresses.iter().chain(&config.peers))
         .map(ToString::to_string)
         .chain(host_name())
         .chain(["localhost".to_owned()]);
