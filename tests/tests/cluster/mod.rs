@@ -5,6 +5,7 @@ mod access_keys;
 mod addresses;
 mod advice;
 mod anywhere;
+mod architectures;
 mod backup;
 mod backup_schedule;
 mod bursts;
