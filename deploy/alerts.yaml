@@ -1,4 +1,4 @@
-# Rules for Prometheus, which reads /metrics of every node as the job "shoal": see docs/deploying.md. Each description names a
+# Rules for Prometheus, which reads /metrics of every node as the job "shoal": see docs/guides/monitoring.md. Each description names a
 # command that helps.
 
 groups:

@@ -1,4 +1,4 @@
-# Two regions of three nodes on one machine, to try out what fails and what does not: see docs/deploying.md.
+# Two regions of three nodes on one machine, to try out what fails and what does not: see docs/guides/install.md.
 #
 #   head -c 24 /dev/urandom | base64 > password
 #   docker compose up --detach eu_a

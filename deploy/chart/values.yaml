@@ -1,4 +1,4 @@
-# The manual is docs/kubernetes.md.
+# The manual is docs/guides/kubernetes.md.
 
 # Full nodes. With 3 or 4, one may fail; with 5 or more, two.
 replicas: 3
@@ -14,7 +14,7 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# Lines of shoal.toml (docs/settings.md), such as `anonymous_pull: true`. A change restarts the nodes one by one.
+# Lines of shoal.toml (docs/reference/settings.md), such as `anonymous_pull: true`. A change restarts the nodes one by one.
 config: {}
 
 # Host names in the names of the cluster's own images. With edges, no DNS needs to know them.
@@ -165,7 +165,7 @@ extraVolumeMounts: []
 fullnameOverride: ""
 clusterDomain: cluster.local
 
-# Lets kubelets pull with the tokens of their pods' service accounts. See docs/sign-on.md for the kubelet's plugin.
+# Lets kubelets pull with the tokens of their pods' service accounts. See docs/guides/ci-logins.md for the kubelet's plugin.
 kubeletCredentials:
   enabled: false
   # One of the provider's audiences. Default: the host of the public URL.

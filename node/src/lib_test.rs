@@ -1,5 +1,7 @@
 #[path = "lib_test/advice_test.rs"]
 mod advice;
+#[path = "lib_test/manual_test.rs"]
+mod manual;
 #[path = "lib_test/reference/mod.rs"]
 mod reference;
 #[path = "lib_test/texts_test.rs"]

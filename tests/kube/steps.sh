@@ -29,7 +29,7 @@ manual() {
         /^```/ { inside = !inside; count += inside; next }
         !inside && sub(/^#+ /, "") { section = $0; count = 0 }
         inside && section == heading && count == number { print; found = 1 }
-        END { if (!found) { print "false # the manual has no such block"; exit 1 } }' "$root/docs/kubernetes.md"
+        END { if (!found) { print "false # the manual has no such block"; exit 1 } }' "$root/docs/guides/kubernetes.md"
 }
 
 follow() { eval "$(manual "$@")"; }

@@ -1,4 +1,4 @@
-//! Takes each caller of other servers against each kind of answer, on nodes in this process. `docs/servers.md` has the
+//! Takes each caller of other servers against each kind of answer, on nodes in this process. `docs/reference/other-servers.md` has the
 //! rules.
 
 #[path = "answers_server_test.rs"]

@@ -1,6 +1,6 @@
 //! Takes each reason to keep an image against each cause that removes one, on one node in this process.
 //!
-//! Every pair runs twice: the reason comes before the plan, or between the plan and its entry. `docs/images.md` has the
+//! Every pair runs twice: the reason comes before the plan, or between the plan and its entry. `docs/reference/keeping.md` has the
 //! same table.
 
 #[path = "pairs_history_test.rs"]

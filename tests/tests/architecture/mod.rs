@@ -3,6 +3,7 @@
 
 mod advice;
 mod document_times;
+mod links;
 mod module_order;
 mod wall_clock;
 

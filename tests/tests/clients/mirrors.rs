@@ -1,4 +1,4 @@
-//! Runs the recipes for mirrors in `docs/caches.md` with their clients.
+//! Runs the recipes for mirrors in `docs/guides/mirrors.md` with their clients.
 
 use serde_json::json;
 use tests::amazon::access_key;
@@ -45,7 +45,7 @@ impl Mirror {
 
     /// Returns the block of the manual that contains `word`, with the hosts of this test and without TLS.
     fn recipe(&self, word: &str) -> String {
-        let page = std::fs::read_to_string(workspace().join("docs/caches.md")).expect("the manual");
+        let page = std::fs::read_to_string(workspace().join("docs/guides/mirrors.md")).expect("the manual");
         let block =
             page.split("```").skip(1).step_by(2).find(|block| block.contains(word)).expect("a recipe");
         let (_language, text) = block.split_once('\n').expect("lines");

@@ -1,4 +1,4 @@
-//! Tests clients behind a proxy that terminates TLS, using the configurations in `docs/proxy.md`. Each test has its own
+//! Tests clients behind a proxy that terminates TLS, using the configurations in `docs/guides/proxy.md`. Each test has its own
 //! network.
 
 use std::fs;
@@ -37,7 +37,7 @@ struct NodeBehindProxy {
 
 /// Returns the first code block of this language in the documentation, with the host, node and files of this test.
 fn documented(language: &str, host: Ipv4Addr, node: &str, directory: &Path) -> String {
-    let page = fs::read_to_string(workspace().join("docs/proxy.md")).expect("the page");
+    let page = fs::read_to_string(workspace().join("docs/guides/proxy.md")).expect("the page");
     let (_, rest) = page.split_once(&format!("```{language}\n")).expect("a block");
     let (block, _) = rest.split_once("```").expect("its end");
     let file = |name: &str| directory.join(name).display().to_string();

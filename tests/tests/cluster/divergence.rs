@@ -101,7 +101,7 @@ fn a_node_with_entries_that_the_cluster_lost_stops_and_keeps_them() {
         });
     }
 
-    // The steps of docs/disasters.md.
+    // The steps of docs/guides/restore.md.
     let kept = nodes[leader].data_dir();
     cluster.join();
     assert!(cluster.run_shoal(&["node", "remove", &old_id, "--force"]).status.success());

@@ -1,4 +1,4 @@
-//! The table of `docs/access.md`: each kind of login against each way to end it, at each kind of node and in each API.
+//! The table of `docs/reference/policies.md`: each kind of login against each way to end it, at each kind of node and in each API.
 
 use std::net::TcpStream;
 use std::thread;

@@ -1,4 +1,4 @@
-//! Tests which secrets are on the disk of an edge, and the steps of `docs/edges.md` after a theft.
+//! Tests which secrets are on the disk of an edge, and the steps of `docs/guides/edge-fleet.md` after a theft.
 
 use std::process::{Command, Output};
 

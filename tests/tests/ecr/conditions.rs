@@ -10,7 +10,7 @@ use tests::{Server, ServerOptions};
 /// Returns the first JSON block in the section "Policies" of the manual.
 #[expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 fn documented_policy() -> String {
-    let page = std::fs::read_to_string(workspace().join("docs/access.md")).expect("the page");
+    let page = std::fs::read_to_string(workspace().join("docs/reference/policies.md")).expect("the page");
     let section = page.split_once("\n## Policies\n").expect("the section").1;
     section.split("```").nth(1).and_then(|block| block.strip_prefix("json")).expect("a block").to_owned()
 }

@@ -181,12 +181,12 @@ fn what_is_protected_goes_by_no_way() {
     assert!(String::from_utf8_lossy(&missing.stderr).contains("no such repository"), "{missing:?}");
 }
 
-/// Uses the example in `docs/housekeeping.md`, section "Beyond ECR".
+/// Uses the example in `docs/reference/image-rules.md`, section "Beyond ECR".
 #[test]
 fn a_strict_registry_takes_no_rule_that_ecr_does_not_have() {
     let ground = Fixture::new();
     ground.node.root().push_image(REPOSITORY, "v1");
-    let text = std::fs::read_to_string("../docs/housekeeping.md").expect("the page");
+    let text = std::fs::read_to_string("../docs/reference/image-rules.md").expect("the page");
     let (_, rest) = text.split_once("```json\n").expect("an example");
     let (example, _) = rest.split_once("```").expect("its end");
     let input = json!({ "repositoryName": REPOSITORY, "lifecyclePolicyText": example });

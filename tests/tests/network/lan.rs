@@ -74,7 +74,7 @@ pub(crate) fn set_addresses(machines: &[Machine], addresses: &[&str]) {
 
 /// Follows "A cluster that forms itself", up to the start of the nodes.
 pub(crate) fn install_cluster_files(machines: &[Machine]) {
-    let commands = code_block("docs/operating.md", "A cluster that forms itself", "sh");
+    let commands = code_block("docs/guides/nodes.md", "A cluster that forms itself", "sh");
     let (once, on_each) = commands.split_once('\n').expect("two commands");
     let key = machines[0].run(&format!("{once}\ncat cluster.key"));
     for machine in machines {
@@ -87,7 +87,7 @@ pub(crate) fn install_cluster_files(machines: &[Machine]) {
 /// Writes the package's settings with those of "A cluster that forms itself", in which `addresses` are replaced.
 pub(crate) fn write_settings(machines: &[Machine], addresses: &[(&str, &str)]) {
     let packaged = fs::read_to_string(workspace().join("deploy/shoal.toml")).expect("the settings");
-    let added = code_block("docs/operating.md", "A cluster that forms itself", "toml");
+    let added = code_block("docs/guides/nodes.md", "A cluster that forms itself", "toml");
     let added = addresses.iter().fold(added, |text, (old, new)| text.replace(old, new));
     machines.iter().for_each(|machine| machine.write("/etc/shoal/shoal.toml", &format!("{packaged}{added}")));
 }
@@ -137,7 +137,7 @@ impl Machine {
         machine
     }
 
-    fn shell(&self, script: &str) -> Command {
+    pub(crate) fn shell(&self, script: &str) -> Command {
         let mut command = Command::new("/usr/bin/nsenter");
         command.args(["--target", &self.holder.pid().to_string(), "--net", "--mount", "--uts"]);
         command.args(["sh", "-ec", &format!("cd\n{script}")]);
@@ -159,7 +159,7 @@ impl Machine {
         self.run(&format!("cat >{path} <<'END'\n{text}\nEND"));
     }
 
-    fn spawn(&self, command: &mut Command, log: &str) -> Daemon {
+    pub(crate) fn spawn(&self, command: &mut Command, log: &str) -> Daemon {
         let log = self.logs.path().join(log);
         Daemon::spawn(command, &log, &log).expect("started")
     }
@@ -173,8 +173,7 @@ impl Machine {
 
     /// Starts a node with the command line of the systemd unit.
     pub(crate) fn start_service(&mut self) {
-        let unit = fs::read_to_string(workspace().join("deploy/shoal.service")).expect("the unit");
-        self.start_node(unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("a command"));
+        self.start_node(&service_command());
     }
 
     pub(crate) fn kill_node(&mut self) {
@@ -185,12 +184,16 @@ impl Machine {
         fs::read_to_string(self.logs.path().join("node")).unwrap_or_default()
     }
 
-    /// Starts a docker daemon, and logs in to a registry.
-    pub(crate) fn start_docker(&mut self, registry: &str) {
+    pub(crate) fn start_dockerd(&mut self) {
         let options = "--iptables=false --ip6tables=false --bridge=none --storage-driver=vfs";
         let mut command = self.shell(&format!("exec dockerd {options}"));
         self.docker = Some(self.spawn(&mut command, "docker"));
         self.wait_for_output("docker version", "Server:");
+    }
+
+    /// Starts a docker daemon, and logs in to a registry.
+    pub(crate) fn start_docker(&mut self, registry: &str) {
+        self.start_dockerd();
         self.run(&format!("docker login {registry} --username root --password-stdin </run/password"));
     }
 
@@ -239,6 +242,12 @@ impl Drop for Machine {
             eprintln!("--- end of the log of {}\n{}", self.name, node.tail());
         }
     }
+}
+
+/// Returns the command line of the systemd unit.
+pub(crate) fn service_command() -> String {
+    let unit = fs::read_to_string(workspace().join("deploy/shoal.service")).expect("the unit");
+    unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("a command").to_owned()
 }
 
 /// Returns a script that runs one command line as the user `shoal`.

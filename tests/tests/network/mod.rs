@@ -14,7 +14,7 @@ mod dice;
 mod far_behind;
 mod flapping;
 mod hole_punching;
-mod lan;
+pub(crate) mod lan;
 mod nearby;
 mod partitions;
 mod pauses;

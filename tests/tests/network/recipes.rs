@@ -94,7 +94,7 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
     first.start_node("shoal serve --data-dir /var/lib/shoal --listen 0.0.0.0:5000 --insecure-http");
     first.wait_for_readyz(200, "ready");
 
-    let [create, serve] = commands("docs/operating.md", "Add a node");
+    let [create, serve] = commands("docs/guides/nodes.md", "Add a node");
     let token = first.run(&create);
     let members = token.parse::<JoinToken>().expect("a token").members;
     assert_eq!(members[0].hosts(), ["10.0.0.11:5001".parse().expect("a host")]);
@@ -104,7 +104,7 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
     first.run("iptables -w -F");
     wait_for_text("this node is ready for clients", || second.log());
 
-    let [create, serve, pull] = commands("docs/edges.md", "Edge sites");
+    let [create, serve, pull] = commands("docs/guides/edges.md", "Set up an edge site");
     edge.start_node(&serve.replace("TOKEN", &first.run(&create)));
     wait_for_text("log in with", || edge.log());
     edge.run(edge.log().lines().find_map(|line| line.strip_prefix("trust it with: ")).expect("a command"));
@@ -116,7 +116,7 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
 
     second.kill_node();
     first.kill_node();
-    let recipe = commands("docs/disasters.md", "A majority is lost for good");
+    let recipe = commands("docs/guides/restore.md", "A majority is lost for good");
     let [show, accept, serve] = recipe.map(|line| line.replace(" /data", " /var/lib/shoal"));
     let shown = first.try_run(&as_shoal(&show)).assert_failure().text();
     let (_, orphans) = shown.split_once("These edges are orphaned").expect("a list of edges");
@@ -145,7 +145,7 @@ fn nodes_without_a_cluster_key_find_each_other_after_all_have_moved() {
     lan.iter_mut().for_each(Machine::kill_node);
     let moved = ["10.0.1.11", "10.0.1.12", "10.0.1.13"];
     set_addresses(&lan, &moved);
-    let [with_peers] = commands("docs/network.md", "Nodes that moved");
+    let [with_peers] = commands("docs/guides/nodes.md", "Nodes that moved");
     for (machine, line) in lan.iter_mut().zip([&with_peers, serve, serve]) {
         machine.start_node(line);
     }

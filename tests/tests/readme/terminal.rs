@@ -86,14 +86,6 @@ impl Terminal {
         }
     }
 
-    /// Stops the node that runs in the terminal.
-    pub(crate) fn press_ctrl_c(&mut self, limit: Duration) {
-        let begin = self.screen().len();
-        self.input.write_all(b"\x03").expect("the terminal takes a key");
-        assert!(matches!(self.wait(begin, limit), State::Finished(_)), "{}", self.screen());
-        self.is_busy = false;
-    }
-
     fn enter(&mut self, line: &str, limit: Duration) -> State {
         assert!(!self.is_busy, "a node runs in this terminal: {line}");
         let begin = self.screen().len();

@@ -1,6 +1,5 @@
 //! A user with a new home directory, whose terminals find only Debian's programs and those that the pages install.
 
-use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
@@ -10,19 +9,16 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tests::sandbox::built_clients;
 use tests::server::{shoal_binary, workspace};
-use tests::wait::wait_until;
 
 use crate::readme::markdown::{Block, shell_blocks};
 use crate::readme::terminal::Terminal;
 
 /// Longest time for one command. Debug builds and busy machines are slow.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 /// A node prints this before root's password at its first start.
 const PASSWORD: &str = "root password: ";
 /// A node prints this before its URL.
 const ADDRESS: &str = "listening on ";
-/// Commands that a page tells the user to repeat until [`is_current`].
-const STATUS: &str = "shoal status\n";
 const PATH: &str = "/usr/bin:/usr/sbin:/bin:/sbin";
 
 /// Replacements for programs that take long or need the internet.
@@ -58,18 +54,8 @@ esac
 pub(crate) struct User {
     home: TempDir,
     terminals: Vec<Terminal>,
-    /// Data directories of nodes, each with the index of the terminal in which the node was started last.
-    nodes: BTreeMap<String, usize>,
     /// Passwords of root, each with the port of its node, such as `:5000`, in the order of the first starts.
     passwords: Vec<(String, String)>,
-}
-
-/// Returns the data directory of the node that the commands start, if they start one.
-fn data_directory(commands: &str) -> Option<String> {
-    let mut words = commands.split_whitespace();
-    words.find(|word| *word == "serve")?;
-    words.find(|word| *word == "--data-dir");
-    Some(words.next().unwrap_or("shoal-data").to_owned())
 }
 
 /// Returns the port of the node in a terminal and the password of its root, if this was its first start.
@@ -79,18 +65,11 @@ fn port_and_password(screen: &str) -> Option<(String, String)> {
     Some((format!(":{port}"), value(PASSWORD)?.to_owned()))
 }
 
-/// Returns whether `shoal status` shows no missing copies, and LAG 0 for all nodes.
-fn is_current(shown: &str) -> bool {
-    let Some((cluster, nodes)) = shown.split_once("LAG\n") else { return false };
-    let mut nodes = nodes.lines().take_while(|line| !line.is_empty() && !line.starts_with('['));
-    cluster.contains("copies missing  none") && nodes.all(|node| node.ends_with(" 0"))
-}
-
 impl User {
     /// Creates the home directory with the replaced programs.
     pub(crate) fn new() -> Self {
         let home = TempDir::with_prefix("home-").expect("a folder");
-        let user = Self { home, terminals: Vec::new(), nodes: BTreeMap::new(), passwords: Vec::new() };
+        let user = Self { home, terminals: Vec::new(), passwords: Vec::new() };
         fs::create_dir(user.stand_ins()).expect("a folder");
         for (name, script) in STAND_INS.iter().chain(&[("cargo", CARGO)]) {
             let path = user.stand_ins().join(name);
@@ -112,24 +91,16 @@ impl User {
         let path = format!("{}:{PATH}", self.stand_ins().display());
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LANG", "C.UTF-8");
         command.env("SHOAL_BIN", shoal_binary()).current_dir(workspace());
-        // Docker Hub is on this machine. Nodes connect to such addresses only if they are allowed to.
-        command.env("SHOAL_OUTGOING_NETWORKS", "127.0.0.0/8");
         Terminal::open(command)
     }
 
-    /// Returns the index of the terminal for the next commands. If they start a node again, this is the terminal of that
-    /// node, which the user stops before. Otherwise, opens a terminal if the last one is busy.
-    fn choose_terminal(&mut self, commands: &str) -> usize {
-        let known = data_directory(commands).and_then(|directory| self.nodes.get(&directory).copied());
-        if let Some(index) = known {
-            self.terminals[index].press_ctrl_c(COMMAND_TIMEOUT);
-            return index;
-        }
+    /// Returns the terminal for the next commands. Opens one if a node runs in the last.
+    fn free_terminal(&mut self) -> &mut Terminal {
         if self.terminals.last().is_none_or(|terminal| terminal.is_busy) {
             let terminal = self.open_terminal();
             self.terminals.push(terminal);
         }
-        self.terminals.len() - 1
+        self.terminals.last_mut().expect("a terminal")
     }
 
     /// Returns the password for the address in the commands. Nodes that joined have the password of the first one.
@@ -150,16 +121,11 @@ impl User {
         assert!(end.is_none() || blocks.iter().any(is_end), "{page} has no commands in {end:?}");
         for block in blocks.iter().take_while(|block| !is_end(block)) {
             let begin = Instant::now();
-            let (index, password) = (self.choose_terminal(&block.commands), self.password(&block.commands));
-            let terminal = &mut self.terminals[index];
-            wait_until("the nodes to be current", COMMAND_TIMEOUT, || {
-                let begin = terminal.screen().len();
-                terminal.paste(&block.commands, password.as_deref(), COMMAND_TIMEOUT);
-                block.commands != STATUS || is_current(&terminal.screen()[begin..])
-            });
+            let password = self.password(&block.commands);
+            let terminal = self.free_terminal();
+            terminal.paste(&block.commands, password.as_deref(), COMMAND_TIMEOUT);
             println!("{page}:{}: {:.1?}", block.line, begin.elapsed());
             if terminal.is_busy {
-                self.nodes.extend(data_directory(&block.commands).map(|directory| (directory, index)));
                 let known = port_and_password(&terminal.screen());
                 self.passwords.extend(known.filter(|known| !self.passwords.contains(known)));
             }
@@ -168,24 +134,7 @@ impl User {
 }
 
 #[test]
-fn nodes_are_known_by_their_data_directories() {
-    assert_eq!(data_directory("cargo run --release -- serve\n").as_deref(), Some("shoal-data"));
-    assert_eq!(data_directory("shoal serve --zone b --data-dir node2 --join x\n").as_deref(), Some("node2"));
-    assert_eq!(data_directory("server {\n"), None);
+fn a_password_is_known_by_the_port_of_its_node() {
     let screen = "root password: secret\n(shown only now)\nlistening on https://0.0.0.0:5443\nlog in with: …";
     assert_eq!(port_and_password(screen), Some((":5443".to_owned(), "secret".to_owned())));
-}
-
-#[test]
-fn the_status_tells_when_the_next_node_can_be_restarted() {
-    let status = |missing: &str, lag: &str| {
-        format!(
-            "copies missing  {missing}\n\nNODE  ROLE    LAG\na     leader  0\nb     voter   {lag}\n[exit code 0]"
-        )
-    };
-    assert!(is_current(&status("none", "0")));
-    for (missing, lag) in [("none", "10"), ("none", "no answer"), ("2 blobs have fewer than 3", "0")] {
-        assert!(!is_current(&status(missing, lag)), "{missing}, {lag}");
-    }
-    assert!(!is_current("the node cannot be reached\n[exit code 3]"));
 }

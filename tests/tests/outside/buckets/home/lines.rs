@@ -66,9 +66,9 @@ fn backups(server: &BucketServer) -> Vec<String> {
     server.objects(&format!("{PREFIX}/backups/"))
 }
 
-/// Returns the lines of the code in a section of `docs/disasters.md`.
+/// Returns the lines of the code in a section of `docs/guides/restore.md`.
 fn manual(heading: &str) -> Vec<String> {
-    let page = fs::read_to_string(workspace().join("docs/disasters.md")).expect("the page");
+    let page = fs::read_to_string(workspace().join("docs/guides/restore.md")).expect("the page");
     let section = page.split_once(heading).expect("the section").1.split("\n#").next().unwrap_or_default();
     section
         .split("```sh\n")
