@@ -41,7 +41,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clock of {{ $labels.instance }} differs by {{ $value }} s from the time of the cluster"
-          description: "`timedatectl set-ntp true` there and on the machine of the leader. The leader's clock sets the time of the cluster."
+          description: "`timedatectl set-ntp true` there. If that clock is right, check those of the voters: their majority sets the time of the cluster."
 
       - alert: ShoalCertificateExpires
         expr: shoal_certificate_expiry_seconds - time() < 5 * 86400
@@ -78,7 +78,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} can agree on nothing: no pushes, no pulls by tag"
+          summary: "{{ $labels.instance }} has no quorum, so pushes and pulls by tag fail"
           description: "It hears no majority of the voters. `shoal status` tells which of them do not answer."
 
       - alert: ShoalFailing
@@ -161,7 +161,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Somebody outside waits for {{ $value | humanizeDuration }} for a change to be told or copied"
+          summary: "A replication, an export or a webhook is {{ $value | humanizeDuration }} behind"
           description: "`shoal job list` shows the jobs, `shoal job logs` why they fail."
 
       - alert: ShoalBackupOld
@@ -207,7 +207,7 @@ groups:
         expr: shoal_exchange_quarantined_nodes > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} asks {{ $value }} nodes for nothing any more: they sent wrong bytes"
+          summary: "{{ $labels.instance }} has stopped asking {{ $value }} nodes for blobs, because they sent wrong bytes"
           description: "No client got any of them. `journalctl -u shoal` there names the nodes: check their disks and memory."
 
       - alert: ShoalAuditEntriesLost

@@ -22,10 +22,14 @@ pub fn heap_metrics() -> Vec<ObservableMetric> {
         epoch::advance()?;
         let gauge = |name, help, bytes: usize| ObservableMetric::gauge(name, help, bytes as u64);
         Ok(vec![
-            gauge("heap_allocated_bytes", "Heap memory in use", stats::allocated::read()?),
+            gauge(
+                "heap_allocated_bytes",
+                "Heap memory in use, without that of libraries in C",
+                stats::allocated::read()?,
+            ),
             gauge(
                 "heap_resident_bytes",
-                "Heap memory in use or kept by the allocator",
+                "Heap memory in use, and freed memory that the allocator has not returned to the system yet",
                 stats::resident::read()?,
             ),
         ])

@@ -1,4 +1,6 @@
 //! Collects the metrics of other crates, under the names that `/metrics` shows.
+//!
+//! `docs/reference/metrics.md` is generated from the calls of `counter` and `gauge`, so give them literal texts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,26 +36,6 @@ use upstream::{MAX_LISTED_PENDING_TAGS, Upstreams};
 
 use super::bucket_metrics::bucket_metrics;
 use super::parts::NodeParts;
-
-/// Metrics for each class of connections between nodes: bytes sent, bytes received, waits for the rate limit.
-const EXCHANGE_METRICS: [(PeerLocality, [&str; 3]); 3] = [
-    (
-        PeerLocality::Zone,
-        ["exchange_site_sent_bytes", "exchange_site_received_bytes", "exchange_site_rate_waits"],
-    ),
-    (
-        PeerLocality::Region,
-        ["exchange_region_sent_bytes", "exchange_region_received_bytes", "exchange_region_rate_waits"],
-    ),
-    (
-        PeerLocality::OtherRegion,
-        [
-            "exchange_wide_area_sent_bytes",
-            "exchange_wide_area_received_bytes",
-            "exchange_wide_area_rate_waits",
-        ],
-    ),
-];
 
 /// State that jobs share with the metrics.
 pub(super) struct ObservedJobs {
@@ -140,13 +122,22 @@ fn readiness_metrics(facts: &NodeFacts) -> Vec<ObservableMetric> {
     let answers_pulls = readiness::pull_obstacles(facts).is_empty();
     let is_alive = readiness::restart_reasons(facts).is_empty();
     let mut metrics = vec![
-        gauge("ready", "1 while this node is ready for clients, as at /readyz", u64::from(is_ready)),
-        gauge("ready_pulls", "1 while this node can answer pulls by digest", u64::from(answers_pulls)),
-        gauge("alive", "0 if this node must be restarted, as at /healthz", u64::from(is_alive)),
+        gauge("ready", "1 while this node is ready for clients, as at `/readyz`", u64::from(is_ready)),
+        gauge(
+            "ready_pulls",
+            "1 while this node can answer pulls by digest, as at `/readyz/pulls`",
+            u64::from(answers_pulls),
+        ),
+        gauge("alive", "0 if this node must be restarted, as at `/healthz`", u64::from(is_alive)),
         gauge("removed", "1 if this node was removed from the cluster", u64::from(facts.is_removed)),
     ];
-    let help = "Bytes that pushes can still store on this node, also in place of cached copies";
-    metrics.extend(facts.free_bytes.map(|free_bytes| gauge("disk_free_bytes", help, free_bytes)));
+    metrics.extend(facts.free_bytes.map(|free_bytes| {
+        gauge(
+            "disk_free_bytes",
+            "Bytes that pushes can still store on this node, also in place of cached copies",
+            free_bytes,
+        )
+    }));
     metrics
 }
 
@@ -157,27 +148,41 @@ fn copies_metrics(metadata: &Metadata) -> Vec<ObservableMetric> {
         let reader = metadata.read_local().ok()?;
         Some(state::copies::too_few_copies(&reader, None, MAX_COUNT).ok()?.items.len() as u64)
     };
-    let help = "Blobs that have fewer copies than they should, in the whole cluster; counted up to 1000";
-    count().map(|count| gauge("blobs_with_too_few_copies", help, count)).into_iter().collect()
+    let Some(count) = count() else { return Vec::new() };
+    vec![gauge(
+        "blobs_with_too_few_copies",
+        "Blobs that have fewer copies than they should, in the whole cluster. Counting stops at 1000",
+        count,
+    )]
 }
 
 fn clock_metrics(clock: &ClusterClock) -> Vec<ObservableMetric> {
-    let help = "Difference between the clock of this node and the time of the cluster";
-    vec![gauge("clock_difference_seconds", help, clock.seconds_ahead().unsigned_abs())]
+    vec![gauge(
+        "clock_difference_seconds",
+        "Difference between the clock of this node and the time of the cluster",
+        clock.seconds_ahead().unsigned_abs(),
+    )]
 }
 
 fn certificate_metrics(certificate: Option<&NodeCertificate>) -> Vec<ObservableMetric> {
-    let expires_ms = certificate.and_then(NodeCertificate::info).map(|info| info.expires_ms);
-    let help = "Time at which the certificate of this node expires, Unix time";
-    expires_ms.map(|ms| gauge("certificate_expiry_seconds", help, ms / 1000)).into_iter().collect()
+    let Some(info) = certificate.and_then(NodeCertificate::info) else { return Vec::new() };
+    vec![gauge(
+        "certificate_expiry_seconds",
+        "Time at which the certificate of this node expires, as Unix time. Only with TLS",
+        info.expires_ms / 1000,
+    )]
 }
 
 fn gate_metrics(gates: &GateState) -> Vec<ObservableMetric> {
     let (refused, warned) = gates.counts();
-    let help = "Requests allowed although the image fails its gate: the gate only warns, or the client pushes or signs";
     vec![
         counter("gate_refused", "Requests that a gate refused", refused),
-        counter("gate_warned", help, warned),
+        counter(
+            "gate_warned",
+            "Requests that were allowed although the image fails its gate, because the gate only warns, \
+             or the client pushes or signs",
+            warned,
+        ),
     ]
 }
 
@@ -197,7 +202,7 @@ fn watch_metrics(
     vec![
         gauge(
             "cool_down_waiting_tags",
-            "Tags and digests that a cool-down holds back, on the leader",
+            "Tags and digests that a cool-down holds back. Only the leader counts them, every few minutes",
             waiting,
         ),
         counter("cool_down_released", "Images that a tag took after their cool-down", released),
@@ -251,16 +256,16 @@ fn audit_metrics(audit: &AuditLog) -> Vec<ObservableMetric> {
 
 /// Returns no metric on full nodes: a constant 0 in a graph would look like a value.
 fn edge_metrics(edge: Option<&Edge>) -> Vec<ObservableMetric> {
-    let age = edge.map(|edge| {
-        let help = "Time since this edge last confirmed that its state is current";
-        gauge("edge_contact_age_seconds", help, edge.age().as_secs())
-    });
-    age.into_iter().collect()
+    let Some(edge) = edge else { return Vec::new() };
+    vec![gauge(
+        "edge_contact_age_seconds",
+        "Time since this edge last confirmed that its state is current. If idle, it reaches about 20",
+        edge.age().as_secs(),
+    )]
 }
 
 fn outbox_metrics(outbox: Option<&Outbox>) -> Vec<ObservableMetric> {
     let Some(now) = outbox.map(Outbox::stats) else { return Vec::new() };
-    let oldest = "Age of the oldest push that waits for delivery";
     vec![
         gauge("outbox_pushes", "Pushes that wait for delivery", now.waiting),
         gauge(
@@ -269,7 +274,7 @@ fn outbox_metrics(outbox: Option<&Outbox>) -> Vec<ObservableMetric> {
             now.refused,
         ),
         gauge("outbox_bytes", "Size of the outbox of this edge", now.bytes),
-        gauge("outbox_oldest_seconds", oldest, now.oldest_seconds),
+        gauge("outbox_oldest_seconds", "Age of the oldest push that waits for delivery", now.oldest_seconds),
     ]
 }
 
@@ -280,11 +285,16 @@ fn blob_metrics(blobs: &BlobStore) -> Vec<ObservableMetric> {
         counter("blob_verified_bytes", "Bytes verified before they were sent", disk.verified_bytes.get()),
         counter(
             "blob_hashed_bytes",
-            "Verified bytes that had no fast checksum, and were hashed",
+            "Verified bytes that had to be hashed, which is slower, because their fast checksum was not \
+             known, as after a restart",
             disk.hashed_bytes.get(),
         ),
         counter("blob_fsyncs", "Calls of fsync for blobs", disk.fsyncs.get()),
-        counter("blob_damaged_copies", "Copies found missing or damaged", disk.damaged_copies.get()),
+        counter(
+            "blob_damaged_copies",
+            "Copies found missing or damaged. If it grows, check the disk",
+            disk.damaged_copies.get(),
+        ),
         gauge(
             "blob_damaged_now",
             "Missing or damaged copies that are not repaired yet",
@@ -295,7 +305,7 @@ fn blob_metrics(blobs: &BlobStore) -> Vec<ObservableMetric> {
         counter("uploads_expired", "Idle upload sessions removed", disk.uploads_expired.get()),
         gauge(
             "blob_volume_failed",
-            "1 after a failed fsync, until restart",
+            "1 after a failed fsync. The node takes no uploads until it is restarted",
             u64::from(disk.volume_failed.load(Ordering::Relaxed)),
         ),
         counter(
@@ -325,15 +335,22 @@ fn push_metrics(store: &Store) -> Vec<ObservableMetric> {
             "Uploads that are being synced, copied and committed",
             queues.finishing() as u64,
         ),
-        gauge("uploads_waiting", "Complete uploads that wait for their turn", queues.waiting() as u64),
+        gauge(
+            "uploads_waiting",
+            "Complete uploads that wait for their turn. If it stays high, spread the clients over more \
+             nodes",
+            queues.waiting() as u64,
+        ),
         counter(
             "uploads_throttled",
-            "Uploads that got 429 because too many were waiting",
+            "Uploads that got 429 because too many were waiting. If it grows, look for a slow or \
+             missing zone in `shoal status`",
             queues.refused_total(),
         ),
         gauge(
             "push_copies_slow",
-            "Copies for pushes that this node has been fetching for over a second",
+            "Copies for pushes that this node has been fetching for over a second. If it stays high, \
+             the link to this node is full or has a rate limit",
             slow as u64,
         ),
     ]
@@ -344,7 +361,8 @@ fn cache_metrics(blobs: &BlobStore) -> Vec<ObservableMetric> {
     vec![
         gauge(
             "cache_bytes",
-            "Size of the cached copies, at the last check",
+            "Size of the cached copies at the last check. The node keeps these extra copies of blobs \
+             while it has room",
             disk.cache_bytes.load(Ordering::Relaxed),
         ),
         counter("cache_evicted_copies", "Cached copies removed", disk.evicted_copies.get()),
@@ -357,14 +375,15 @@ fn scrub_metrics(blobs: &BlobStore, scrub: &ScrubState) -> Vec<ObservableMetric>
     vec![
         counter(
             "scrub_checked_bytes",
-            "Bytes of stored copies checked by the scrub",
+            "Bytes of stored copies checked by the scrub, which reads all copies of this node to find \
+             damage",
             blobs.metrics().scrubbed_bytes.get(),
         ),
         gauge("scrub_running", "1 while a scrub pass runs", u64::from(position.is_running)),
         gauge("scrub_found", "Damaged copies found by the current or last scrub pass", position.found),
         gauge(
             "scrub_last_pass_seconds",
-            "End of the last complete scrub pass, Unix time; 0: never",
+            "End of the last complete scrub pass, as Unix time. 0 if there was none",
             position.ended_ms.unwrap_or(0) / 1000,
         ),
     ]
@@ -373,7 +392,7 @@ fn scrub_metrics(blobs: &BlobStore, scrub: &ScrubState) -> Vec<ObservableMetric>
 fn raft_metrics(metadata: &Metadata, facts: &NodeFacts) -> Vec<ObservableMetric> {
     let (raft, can_write) = (metadata.status(), facts.metadata == MetadataState::Current);
     vec![
-        gauge("raft_term", "Current term", raft.term),
+        gauge("raft_term", "Current term of Raft. It grows with each election", raft.term),
         gauge("raft_last_log_index", "Index of the last log entry", raft.last_log_index),
         gauge("raft_applied_index", "Index of the last applied entry", raft.applied_index),
         gauge("raft_snapshot_index", "Index of the last entry in a snapshot", raft.snapshot_index),
@@ -383,14 +402,14 @@ fn raft_metrics(metadata: &Metadata, facts: &NodeFacts) -> Vec<ObservableMetric>
             raft.verified_index,
         ),
         gauge("raft_ready", "1 while writes are possible", u64::from(can_write)),
-        counter("raft_entries", "Entries proposed", raft.entries_proposed),
-        counter("raft_commands", "Commands proposed", raft.commands_proposed),
-        gauge("metadata_log_bytes", "Size of the log", raft.log_bytes),
+        counter("raft_entries", "Log entries proposed", raft.entries_proposed),
+        counter("raft_commands", "Changes proposed. One log entry can hold several", raft.commands_proposed),
+        gauge("metadata_log_bytes", "Size of the Raft log", raft.log_bytes),
         gauge("metadata_disk_bytes", "Size of the metadata on disk", raft.disk_bytes),
         gauge("raft_voters", "Number of voters", raft.voters.len() as u64),
         gauge(
             "raft_followers_lag",
-            "Entries that the slowest follower lacks; 0 unless this node is the leader",
+            "Entries that the slowest follower lacks. 0 unless this node is the leader",
             raft.followers.iter().map(|follower| follower.lag).max().unwrap_or(0),
         ),
     ]
@@ -404,16 +423,17 @@ fn event_lag_metrics(metadata: &Metadata) -> Vec<ObservableMetric> {
         let oldest = state::event::oldest_pending(&reader, kind).ok()?;
         Some(oldest.map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms) / 1000))
     };
-    let lag_metric = |(kind, name)| {
-        let help = "Age of the oldest change that is not processed yet";
-        lag(kind).map(|seconds| gauge(name, help, seconds))
-    };
-    let kinds = [
-        ("replication", "replication_lag_seconds"),
-        ("export", "export_lag_seconds"),
-        ("webhook", "webhook_lag_seconds"),
+    let metrics = [
+        lag("replication").map(|lag| {
+            gauge("replication_lag_seconds", "Age of the oldest change that is not replicated yet", lag)
+        }),
+        lag("export")
+            .map(|lag| gauge("export_lag_seconds", "Age of the oldest change that is not exported yet", lag)),
+        lag("webhook").map(|lag| {
+            gauge("webhook_lag_seconds", "Age of the oldest event that a webhook has not sent yet", lag)
+        }),
     ];
-    kinds.into_iter().filter_map(lag_metric).collect()
+    metrics.into_iter().flatten().collect()
 }
 
 /// Returns no metric without an import. All nodes report the same values.
@@ -459,7 +479,11 @@ fn backup_metrics(metadata: &Metadata, now_ms: u64) -> Option<Vec<ObservableMetr
     let (size, copied) = stored.last.as_ref().map_or((0, 0), |last| (last.blob_bytes, last.copied_bytes));
     let has_prune_failed = stored.last.is_some_and(|last| last.prune_failure.is_some());
     Some(vec![
-        gauge("backup_age_seconds", "Age of the newest complete backup", age_ms / 1000),
+        gauge(
+            "backup_age_seconds",
+            "Age of the newest complete backup. Before the first one, the age of the schedule",
+            age_ms / 1000,
+        ),
         gauge(
             "backup_interval_seconds",
             "Planned time between two backups",
@@ -475,7 +499,7 @@ fn backup_metrics(metadata: &Metadata, now_ms: u64) -> Option<Vec<ObservableMetr
         gauge("backup_copied_bytes", "Size of the blobs that the newest backup had to copy", copied),
         gauge(
             "backup_prune_failed",
-            "1 if old backups or their blobs could not be deleted after the newest backup",
+            "1 if old backups or their blobs could not be deleted. `shoal backup status` shows why",
             has_prune_failed.into(),
         ),
     ])
@@ -513,11 +537,19 @@ fn peer_metrics(peers: &Peers) -> Vec<ObservableMetric> {
             "Bytes received for blob transfers",
             bulk.received_bytes_total.get(),
         ),
-        counter("peer_refused", "Connections refused", refused),
-        counter("peer_handshakes_failed", "Failed handshakes of other nodes", failed),
+        counter(
+            "peer_refused",
+            "Connections refused, because their key belongs to no member, or there were too many",
+            refused,
+        ),
+        counter(
+            "peer_handshakes_failed",
+            "Failed handshakes on the port for nodes, for example by port scans",
+            failed,
+        ),
         counter(
             "peer_requests_refused",
-            "Requests and streams of other nodes that were refused",
+            "Requests of other nodes that were refused, such as those of removed nodes",
             requests.iter().sum(),
         ),
     ]
@@ -525,10 +557,13 @@ fn peer_metrics(peers: &Peers) -> Vec<ObservableMetric> {
 
 fn bandwidth_metrics(bandwidth: &BandwidthUsage) -> Vec<ObservableMetric> {
     let Some(budget) = bandwidth.policy.budget else { return Vec::new() };
-    let used = "Bytes sent to and received from other regions in this month of the budget";
     vec![
         gauge("wide_area_budget_bytes", "Monthly budget for bytes to and from other regions", budget.bytes),
-        gauge("wide_area_used_bytes", used, bandwidth.current().0.bytes),
+        gauge(
+            "wide_area_used_bytes",
+            "Bytes sent to and received from other regions in this month of the budget",
+            bandwidth.current().0.bytes,
+        ),
     ]
 }
 
@@ -547,20 +582,16 @@ fn delta_metrics(deltas: &Deltas) -> Vec<ObservableMetric> {
             received.layer_bytes,
         ),
         counter("delta_sent_bytes", "Bytes of sent deltas", sent.delta_bytes),
-        counter(
-            "delta_sent_layer_bytes",
-            "Bytes of layers in whose place deltas were sent",
-            sent.layer_bytes,
-        ),
+        counter("delta_sent_layer_bytes", "Size of the layers that were sent as deltas", sent.layer_bytes),
         counter("delta_computations", "Deltas that this node has computed", metrics.computed.get()),
         counter(
             "delta_unrelated_layers",
-            "Layers that resembled none of the offered bases",
+            "Layers for which no delta was made, because they resembled no layer that the receiver has",
             metrics.unrelated.get(),
         ),
         counter(
             "delta_failures",
-            "Deltas after whose failure the rest was fetched whole",
+            "Deltas that failed, so that the rest of the layer was fetched as usual",
             metrics.failures.get(),
         ),
         gauge("delta_cache_bytes", "Size of the deltas that are kept for other nodes", deltas.cached_bytes()),
@@ -568,31 +599,58 @@ fn delta_metrics(deltas: &Deltas) -> Vec<ObservableMetric> {
 }
 
 fn exchange_metrics(fetches: &Fetches, server: &BlobServer) -> Vec<ObservableMetric> {
-    let of_class = |(class, [sent, received, waits]): (PeerLocality, [&'static str; 3])| {
-        [
-            counter(sent, "Blob bytes sent over this class of connections", server.sent_bytes(class)),
-            counter(
-                received,
-                "Blob bytes received over this class of connections, including wrong ones",
-                fetches.received_bytes(class),
-            ),
-            counter(
-                waits,
-                "Waits for the rate limit of this class of connections",
-                server.bandwidth_limits().rate_waits(class),
-            ),
-        ]
-    };
-    let mut metrics: Vec<ObservableMetric> = EXCHANGE_METRICS.into_iter().flat_map(of_class).collect();
-    metrics.push(counter(
-        "exchange_quarantines",
-        "Nodes excluded from blob requests because they sent wrong bytes three times",
-        fetches.quarantines_total(),
-    ));
-    metrics.push(gauge(
-        "exchange_quarantined_nodes",
-        "Nodes currently excluded from blob requests",
-        fetches.quarantined() as u64,
-    ));
-    metrics
+    use PeerLocality::{OtherRegion, Region, Zone};
+    let sent = |locality| server.sent_bytes(locality);
+    let received = |locality| fetches.received_bytes(locality);
+    let waits = |locality| server.bandwidth_limits().rate_waits(locality);
+    vec![
+        counter("exchange_site_sent_bytes", "Blob bytes sent to nodes in the same zone", sent(Zone)),
+        counter(
+            "exchange_site_received_bytes",
+            "Blob bytes received from nodes in the same zone, including wrong ones",
+            received(Zone),
+        ),
+        counter(
+            "exchange_site_rate_waits",
+            "Waits for the rate limit to nodes in the same zone",
+            waits(Zone),
+        ),
+        counter(
+            "exchange_region_sent_bytes",
+            "Blob bytes sent to other zones of the same region",
+            sent(Region),
+        ),
+        counter(
+            "exchange_region_received_bytes",
+            "Blob bytes received from other zones of the same region, including wrong ones",
+            received(Region),
+        ),
+        counter(
+            "exchange_region_rate_waits",
+            "Waits for the rate limit to other zones of the same region",
+            waits(Region),
+        ),
+        counter("exchange_wide_area_sent_bytes", "Blob bytes sent to other regions", sent(OtherRegion)),
+        counter(
+            "exchange_wide_area_received_bytes",
+            "Blob bytes received from other regions, including wrong ones",
+            received(OtherRegion),
+        ),
+        counter(
+            "exchange_wide_area_rate_waits",
+            "Waits for the rate limit to other regions",
+            waits(OtherRegion),
+        ),
+        counter(
+            "exchange_quarantines",
+            "Times that a node was excluded from blob requests, because it sent wrong bytes three times",
+            fetches.quarantines_total(),
+        ),
+        gauge(
+            "exchange_quarantined_nodes",
+            "Nodes that are excluded from blob requests. A warning in the log names them. Check their \
+             disks, and who else has their keys",
+            fetches.quarantined() as u64,
+        ),
+    ]
 }

@@ -34,21 +34,22 @@ impl Collector for EdgeMetrics {
         for (name, help, kind, label, values) in [
             (
                 "edges",
-                "Edges that are connected, off as expected, or away",
+                "Edges that are `connected`, `off` as expected, or `away`",
                 MetricType::Gauge,
                 "state",
                 &figures.states,
             ),
             (
                 "edge_problems",
-                "Edges with a problem: `shoal edge list` names them",
+                "Edges with a problem. `shoal edge list` names them",
                 MetricType::Gauge,
                 "kind",
                 &figures.problems,
             ),
             (
                 "edge_bytes",
-                "Bytes of blobs that edges have served from disk or received",
+                "Bytes of blobs that edges have served from `disk`, or received from their `site`, their \
+                 `region`, `other_regions` or `upstream`",
                 MetricType::Counter,
                 "source",
                 &figures.bytes,

@@ -1,7 +1,7 @@
 //! Metrics in Prometheus' text format.
 //!
 //! Labels take few values, such as operations and status codes. They never hold names, paths or digests, which clients
-//! choose.
+//! choose. The help texts make `docs/reference/metrics.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,15 +75,21 @@ impl SignOnMetrics {
     fn register(&self, registry: &mut Registry) {
         registry.register(
             "provider_sign_ins",
-            "Sign-ins of people through a provider",
+            "Sign-ins of people through a provider. The result is `signed_in`, `refused`, `invalid` or \
+             `failed`",
             self.sign_ins.0.clone(),
         );
         registry.register(
             "provider_tokens",
-            "Tokens of machines that were checked",
+            "Tokens of CI jobs and pods that were checked. The result is `accepted`, `untrusted`, \
+             `invalid`, `forged` or `unavailable`",
             self.provider_tokens.0.clone(),
         );
-        registry.register("provider_key_reads", "Reads of the keys of providers", self.key_reads.0.clone());
+        registry.register(
+            "provider_key_reads",
+            "Reads of the keys of providers. The result is `read` or `failed`",
+            self.key_reads.0.clone(),
+        );
     }
 }
 
@@ -136,9 +142,10 @@ pub struct ProblemMetrics {
 
 impl ProblemMetrics {
     fn register(&self, registry: &mut Registry) {
-        let help = "Problems of the cluster, as this node sees them: `shoal status` shows how to mend them";
+        let help = "Problems of the cluster, as this full node sees them. `shoal status` shows what helps";
         registry.register("problems", help, self.counts.clone());
-        let help = "1 for the state of the cluster as this node sees it: healthy, degraded or failing";
+        let help =
+            "1 for the state of the cluster as this full node sees it: `healthy`, `degraded` or `failing`";
         registry.register("health", help, self.health.clone());
     }
 
@@ -166,7 +173,12 @@ pub struct JobMetrics {
 
 impl JobMetrics {
     fn register(&self, registry: &mut Registry) {
-        registry.register("job_runs", "Job runs that ended on this node", self.runs.clone());
+        registry.register(
+            "job_runs",
+            "Job runs that ended on this node. The outcome is `done`, `unfinished`, `failed`, \
+             `cancelled` or `lost`",
+            self.runs.clone(),
+        );
         registry.register(
             "job_items",
             "Images or blobs that jobs on this node processed",
@@ -174,7 +186,7 @@ impl JobMetrics {
         );
         registry.register(
             "collection_freed_bytes",
-            "Size of the blobs that collections on this node have dropped, one copy of each",
+            "Disk space that garbage collections on this node have freed, counting one copy of each blob",
             self.freed_bytes.clone(),
         );
     }
@@ -230,10 +242,14 @@ impl TaskMetrics {
             "0 if an internal error ended this background task",
             self.alive.clone(),
         );
-        registry.register("task_runs", "Runs of periodic tasks", self.runs.clone());
+        registry.register(
+            "task_runs",
+            "Runs of periodic tasks. The outcome is `done` or `failed`",
+            self.runs.clone(),
+        );
         let help = "Failed runs of this task since its last successful one";
         registry.register("task_consecutive_failures", help, self.consecutive_failures.clone());
-        let help = "End of the last successful run of this task, Unix time; 0: none since the start";
+        let help = "End of the last successful run of this task, as Unix time. 0 if there was none yet";
         registry.register("task_last_success_seconds", help, self.last_success.clone());
     }
 }
@@ -299,7 +315,7 @@ impl Metrics {
             requests.request_bytes.clone(),
         );
         registry.register("logins_refused", "Rejected passwords and tokens", requests.refused_logins.clone());
-        let help = "Always 0: responses are no longer reused. Kept for existing dashboards";
+        let help = "Always 0. It exists for dashboards that ask for it";
         registry.register("manifest_reads_reused", help, Counter::<u64>::default());
         let help = "Pulls through a mirror that were denied, so that the client went to the other registry";
         registry.register("mirror_refusals", help, requests.mirror_refusals.clone());
@@ -313,10 +329,10 @@ impl Metrics {
         registry.register_collector(Box::new(ObservableCollector(Box::new(move || {
             let mut all = observe();
             let by_sendfile = sent.by_sendfile.load(Ordering::Relaxed);
-            let help = "Sent by the kernel straight from files, over plain HTTP";
+            let help = "Bytes that the kernel sent straight from files, over plain HTTP";
             all.push(ObservableMetric::counter("sent_by_sendfile_bytes", help, by_sendfile));
             let by_copy = sent.by_copy.load(Ordering::Relaxed);
-            let help = "Sent from memory, over plain HTTP";
+            let help = "Bytes sent from memory, over plain HTTP";
             all.push(ObservableMetric::counter("sent_by_copy_bytes", help, by_copy));
             all
         }))));
