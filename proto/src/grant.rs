@@ -21,16 +21,18 @@ use crate::text::{consists_of, text_type};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Right {
-    /// Read images, their metadata and their scan results.
+    /// Pull and list images, and read their scan results. Below a cache, also fetch images from upstream.
     #[display("pull")]
     Pull,
-    /// Push images, move tags and create repositories.
+    /// Also push images, move tags and create repositories.
     #[display("push")]
     Push,
-    /// Delete images and tags, but not end the protection of an image.
+    /// Also delete images and tags. It cannot set or end a protection, or remove a tag that a pattern makes
+    /// immutable.
     #[display("delete")]
     Delete,
-    /// All actions.
+    /// Do everything with these repositories and their settings, except gates and quotas. It makes a user a lead of
+    /// the team.
     #[display("admin")]
     Admin,
 }

@@ -16,9 +16,19 @@ use crate::text::{consists_of, shorten};
 /// Maximum length of an action in bytes, including the service (IAM: 128 on each side of the colon).
 const MAX_ACTION: usize = 257;
 
-/// Actions of `ecr` that policies can name, but that are not operations of the API.
-const PERMISSIONS: [&str; 4] =
-    ["BatchImportUpstreamImage", "GetImageCopyStatus", "ReplicateImage", "ReplicateImageDelete"];
+/// Actions of `ecr` that policies can name, but that are not operations of the API. The comments are in
+/// `docs/reference/permissions.md`.
+const PERMISSIONS: [&str; 4] = [
+    // Pull an image that a cache does not have yet, and run `shoal cache refresh`.
+    "BatchImportUpstreamImage",
+    // Nothing needs it. It is accepted so that policies from AWS work.
+    "GetImageCopyStatus",
+    // Replicate images into this registry from another account. The policy of the registry must allow it to that
+    // account.
+    "ReplicateImage",
+    // Replicate deletions into this registry from another account.
+    "ReplicateImageDelete",
+];
 
 static ECR: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| [operations(Service::Ecr), PERMISSIONS.to_vec()].concat());

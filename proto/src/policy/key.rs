@@ -20,62 +20,71 @@ pub enum KeyError {
     Unsupported { key: &'static str, reason: &'static str },
 }
 
-/// Property of a request that a condition or a variable refers to.
+/// Property of a request that a condition or a variable refers to. The comments are in
+/// `docs/reference/permissions.md`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConditionKey {
-    /// `aws:CurrentTime`: RFC 3339.
+    /// `aws:CurrentTime`: The cluster's time, in the form of RFC 3339.
     CurrentTime,
-    /// `aws:EpochTime`: seconds since 1970.
+    /// `aws:EpochTime`: The cluster's time, in seconds since 1970.
     EpochTime,
-    /// `aws:PrincipalAccount`: the caller's account.
+    /// `aws:PrincipalAccount`: The caller's account.
     PrincipalAccount,
-    /// `aws:PrincipalArn`: root, user, or the role whose session the caller is.
+    /// `aws:PrincipalArn`: The ARN of the root, the user, the assumed role or the team's robot. A user's robot has
+    /// the ARN of its user.
     PrincipalArn,
-    /// `aws:PrincipalIsAWSService`: whether the caller is a service that acts in its own name.
+    /// `aws:PrincipalIsAWSService`: Whether the caller is a service. It is `false` for all clients.
     PrincipalIsAwsService,
-    /// `aws:PrincipalOrgID`: the organization of the caller's account.
+    /// `aws:PrincipalOrgID`: The setting `--organization-id`, for callers of all accounts. Without that setting, new
+    /// policies with this key are refused.
     PrincipalOrgId,
-    /// `aws:PrincipalType`: Account, User, AssumedRole, Anonymous or Service.
+    /// `aws:PrincipalType`: `Account`, `User`, `AssumedRole`, `Anonymous` or `Service`.
     PrincipalType,
-    /// `aws:RequestedRegion`: the region of the registry.
+    /// `aws:RequestedRegion`: The region of the registry. It is `us-east-1` for public registries and for the actions
+    /// of IAM.
     RequestedRegion,
-    /// `aws:ResourceAccount`: the account of the resource.
+    /// `aws:ResourceAccount`: The account of the resource.
     ResourceAccount,
-    /// `aws:ResourceOrgID`: the organization of the resource's account.
+    /// `aws:ResourceOrgID`: The setting `--organization-id`, as for `aws:PrincipalOrgID`.
     ResourceOrgId,
-    /// `aws:SecureTransport`: whether the client uses TLS.
+    /// `aws:SecureTransport`: Whether the connection to the node uses TLS. It is `false` if a proxy speaks plain HTTP
+    /// to the node.
     SecureTransport,
-    /// `aws:SourceAccount`: the account for which a service acts.
+    /// `aws:SourceAccount`: The account for which an AWS service acts. Requests of clients have none, so the key is
+    /// refused, except in statements that only services can match.
     SourceAccount,
-    /// `aws:SourceArn`: the resource for which a service acts.
+    /// `aws:SourceArn`: The resource for which an AWS service acts. It is refused like `aws:SourceAccount`.
     SourceArn,
-    /// `aws:SourceIp`: the client's address.
+    /// `aws:SourceIp`: The client's address. Behind a proxy, set `--trusted-proxies`.
     SourceIp,
-    /// `aws:SourceOrgID`: the organization of the account for which a service acts.
+    /// `aws:SourceOrgID`: The organization for which an AWS service acts. It is refused like `aws:SourceAccount`.
     SourceOrgId,
-    /// `aws:TagKeys`: keys of the tags in the request.
+    /// `aws:TagKeys`: The keys of the resource tags in the request.
     TagKeys,
-    /// `aws:userid`: the `UserId` that STS's `GetCallerIdentity` returns, or `anonymous`.
+    /// `aws:userid`: The `UserId` of `aws sts get-caller-identity`, or `anonymous`. A new user or role with an old
+    /// name gets a new one.
     UserId,
-    /// `aws:username`: name of a user without its path; absent for all other principals.
+    /// `aws:username`: The name of a user, without its path. Other callers have none.
     UserName,
-    /// `aws:ViaAWSService`: whether a service sends the request on behalf of the caller. Always false.
+    /// `aws:ViaAWSService`: Whether a service sends the request for the caller. It is always `false`.
     ViaAwsService,
-    /// `ecr:AccountSetting`: the name of the setting that is read or written.
+    /// `ecr:AccountSetting`: The name of the account setting that is read or written.
     AccountSetting,
-    /// `shoal:ImageTag`: the tag that is read, moved or removed.
+    /// `shoal:ImageTag`: The image tag that is read, moved or removed. Layers, uploads and requests by digest have
+    /// none.
     ImageTag,
-    /// `shoal:ChangesProtection`: true if the request protects an image or ends its protection; absent otherwise.
+    /// `shoal:ChangesProtection`: `true` if the request sets or ends the protection of an image. Otherwise absent.
     ChangesProtection,
-    /// `shoal:ScanStatus`: has no value. Stored policies may contain it; new ones are refused.
+    /// `shoal:ScanStatus`: It has no value, and new policies with it are refused. Use a gate.
     ScanStatus,
-    /// `shoal:ImageSigned`: like [`Self::ScanStatus`].
+    /// `shoal:ImageSigned`: It has no value, and new policies with it are refused. Use a gate.
     ImageSigned,
-    /// `aws:ResourceTag/…` and `ecr:ResourceTag/…`: a tag of the resource.
+    /// `aws:ResourceTag/KEY`: A resource tag of the repository. `ecr:ResourceTag/KEY` is the same.
     ResourceTag(String),
-    /// `aws:RequestTag/…`: a tag in the request.
+    /// `aws:RequestTag/KEY`: A resource tag in the request.
     RequestTag(String),
-    /// `PROVIDER:CLAIM`: a claim of a provider token. Only in statements of trust policies that name the provider.
+    /// `PROVIDER:CLAIM`: A claim in the token of a CI job or pod, such as `ci.example.com:sub`. It works only in
+    /// those statements of a trust policy that name the provider.
     Claim(ProviderName, String),
 }
 

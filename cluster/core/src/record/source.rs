@@ -102,16 +102,20 @@ impl FromStr for Source {
 /// Why an image or a tag is removed. [`crate::state::image::keep_reasons`] says what holds against each cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
+    /// A person or a program deletes or archives the image.
     User,
+    /// A lifecycle rule deletes or archives the image.
     Rule(Expiry),
-    /// Repeats a deletion of the registry `from`. `expiry`: a rule has caused it there.
+    /// A replica repeats a deletion of the registry that it copies. An image that stays because it is protected,
+    /// leased, in an index or tagged by another source still loses the tags that were deleted there.
     Replication {
         from: RegistryId,
+        /// `Some`: a rule has caused the deletion there.
         expiry: Option<Expiry>,
     },
-    /// A cache or an import follows a deletion in its registry.
+    /// A cache or an import follows a deletion in the registry that it fetches from.
     Upstream(Source),
-    /// A cache needs room.
+    /// A cache needs room. Replications and exports do not pass evictions on.
     Eviction,
 }
 

@@ -1,6 +1,6 @@
 //! Changes in order: as pages, by long polling, or as a stream.
 
-pub(crate) mod payload;
+pub mod payload;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use proto::digest::Digest;
 
 /// Parts of an event that a reader may see. Each value includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum EventDetail {
+pub enum EventDetail {
     /// The change itself.
     Change,
     /// The user who made the change, and the registry from which the change was replicated.
@@ -18,7 +18,7 @@ pub(crate) enum EventDetail {
 }
 
 /// Converts an event, without the fields that `detail` excludes.
-pub(crate) fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventInfo {
+pub fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventInfo {
     let EventRecord { time_ms, repository, change, actor, address, replicated_from, .. } = event;
     let shows_actors = detail >= EventDetail::Actor;
     let findings = match &change {

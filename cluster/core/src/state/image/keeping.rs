@@ -1,7 +1,7 @@
 //! The reasons to keep an image, and the table of the causes against which each one holds.
 //!
 //! Apply decides every removal by this table, and planners and previews ask it too. No other code has exceptions of its
-//! own. `docs/images.md` has the same table for users.
+//! own. `docs/reference/keeping.md` is generated from the table, and from the comments of [`KeepReason`] and [`Cause`].
 
 use derive_more::Display;
 use proto::digest::Digest;
@@ -24,35 +24,75 @@ use crate::state::records::{StateResult, log_time};
 use crate::state::tag;
 use crate::view::View;
 
+/// The first paragraph of a comment is the row in the manual's table, and the second one its note.
 #[derive(Clone, Debug, PartialEq, Eq, Display)]
 pub enum KeepReason {
+    /// It is protected.
+    ///
+    /// `shoal image protect` protects an image and its platforms. Its signatures can still be deleted.
     #[display("it is protected")]
     Protected,
+    /// An index contains it.
+    ///
+    /// It is a platform of a multi-platform image, for example. Delete the index first. `shoal image delete` deletes
+    /// an index with its platforms.
     #[display("the index {_0} contains it")]
     InIndex(Digest),
+    /// Another source has set one of its tags.
+    ///
+    /// For example, a user has tagged an image that a cache fetched.
     #[display("another source has set its tag {_0}")]
     TaggedByOther(Tag),
+    /// Another source has also pushed or signed it.
+    ///
+    /// For example, a user has signed an image that a cache fetched.
     #[display("another source has pushed or signed it")]
     SentByOther,
+    /// It has an immutable tag.
+    ///
+    /// Lifecycle rules delete such images too, unless they retain the tag. A user needs the grant `admin` to delete a
+    /// tag that a pattern makes immutable.
     #[display("its tag {_0} is immutable")]
     ImmutableTag(Tag),
+    /// It has a tag that is immutable only in the replica.
+    ///
+    /// A pattern makes the tag immutable in the replica, and no pattern does in the registry that it copies.
     #[display("a pattern makes its tag {_0} immutable here, and none does at the source")]
     ImmutableOnlyHere(Tag),
+    /// A prefetch rule selects it.
+    ///
+    /// Against a lifecycle rule, this holds only if the prefetch rule names one tag or digest. Otherwise a prefetch
+    /// rule for `shop/*:v*` would end all retention. The same goes for a replication that repeats a deletion by a
+    /// lifecycle rule. One that repeats a user's deletion removes the image.
     #[display("the prefetch rule {} keeps it", _0.name())]
     Prefetched(ImageSelector),
+    /// It was pulled recently.
+    ///
+    /// This holds only against a lifecycle rule that goes by pulls, for the days of that rule. A replica compares the
+    /// days of the rule with its own pulls.
     #[display("it was pulled within the days of the rule")]
     Pulled,
+    /// A push or a copy has leased it.
+    ///
+    /// A copy from a cache leases its image while it runs. A client that checks a digest before a push leases it for
+    /// {lease::MAX_LEASE_MS}, except at an edge.
     #[display("a push or a copy has leased it")]
     Leased,
+    /// No cache can fetch it again.
+    ///
+    /// It came from a cache that was removed, or whose rules exclude it.
     #[display("no cache can fetch it again")]
     OnlyCopy,
+    /// It has too many parts to check them.
+    ///
+    /// It has more than {lookup::MAX_READS} attachments and nested parts.
     #[display("it has too many parts to check them")]
     TooLarge,
 }
 
 impl KeepReason {
     /// The table. It has no default, so a new reason or cause needs a decision in each of its cells.
-    fn holds_against(&self, cause: &Cause) -> bool {
+    pub fn holds_against(&self, cause: &Cause) -> bool {
         use Cause::{Eviction, Replication, Rule, Upstream, User};
         use KeepReason::{
             ImmutableOnlyHere, ImmutableTag, InIndex, Leased, OnlyCopy, Prefetched, Protected, Pulled,
