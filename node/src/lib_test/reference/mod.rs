@@ -1,5 +1,18 @@
 //! Generates pages of `docs/reference` from the code. Each test fails if its page is out of date.
 
+#[path = "comments_test.rs"]
+mod comments;
+#[path = "events_test.rs"]
+mod events;
+#[path = "keeping_test.rs"]
+mod keeping;
+#[path = "metrics_test.rs"]
+mod metrics;
+#[path = "permissions_test.rs"]
+mod permissions;
+#[path = "problems_test.rs"]
+mod problems;
+
 use std::path::Path;
 use std::{env, fs};
 
