@@ -17,7 +17,7 @@ use crate::spellings::with_spellings;
 const COMPLETION_VARIABLE: &str = "SHOAL_COMPLETE";
 
 /// Groups of commands in `shoal --help`, each with its title.
-const GROUPS: [(&str, &str); 6] = [
+pub const GROUPS: [(&str, &str); 6] = [
     ("Start", "serve trust login logout whoami context status version completions"),
     ("Images", "repo image lifecycle gc cache scan vulndb gate recall usage quota events"),
     (

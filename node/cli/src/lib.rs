@@ -44,14 +44,15 @@ pub use commands::Command;
 pub use commands::backup::Command as BackupCommand;
 pub use commands::backup::bucket::{BucketServerArgs, read_recovery_key};
 pub use commands::backup::repository::RestoreRepository;
-pub use help::{check_help, parse, with_help};
+pub use help::{GROUPS, check_help, parse, with_help};
 pub(crate) use options::{CommonArgs, OutputArgs, WatchArgs};
 pub use output::{Format, bytes, pairs, render, warn};
 pub use progress::TransferProgress;
 
 /// Explanation of the exit codes for `--help`.
-pub const EXIT_CODES: &str = "Exit codes: 0 done; 1 refused, with the reason on standard error; 2 wrong \
-    arguments or configuration; 3 the node could not be reached; 4 not finished in time, the work continues.";
+pub const EXIT_CODES: &str = "Exit codes: 0 done; 1 refused or failed, with the reason on standard error; \
+    2 wrong arguments or configuration; 3 the node could not be reached; 4 not finished in time, the work continues; \
+    130 ended by Ctrl-C.";
 
 /// Runs one command and returns its exit code. Prints the result to standard output and errors to standard error.
 pub fn run(command: Command) -> ExitCode {

@@ -20,7 +20,7 @@ pub(crate) fn with_spellings(command: Command) -> Command {
             .long("json")
             .action(ArgAction::SetTrue)
             .conflicts_with("output")
-            .help("Short for --output json"),
+            .help("Short for `--output json`"),
     )
 }
 

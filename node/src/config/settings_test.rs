@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::super::source::{self, Flags};
 use super::*;
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
 
 #[derive(Parser)]
 struct Line {
@@ -38,6 +38,22 @@ fn nothing_needs_to_be_configured() {
     assert_eq!(config.data_dir, PathBuf::from("./shoal-data"));
     assert_eq!(config.region.as_str(), "local");
     assert!(!config.anonymous_pull && config.tls.is_none() && config.root_password.is_none());
+}
+
+#[test]
+fn the_defaults_in_the_help_change_nothing() {
+    let described = |args: &[&str]| {
+        load(args, &[]).map(|config| format!("{:?}", Config { settings: BTreeMap::new(), ..config }))
+    };
+    for argument in Line::command().get_arguments() {
+        let (flag, help) =
+            (argument.get_long().expect("a flag"), argument.get_help().expect("help").to_string());
+        let Some((_, default)) = help.trim_end_matches(']').split_once("[default: ") else { continue };
+        // Some defaults are described in words, and the flags for ACME are refused without `--tls acme`.
+        if default != "none" && !default.contains(' ') && !flag.starts_with("acme-") {
+            assert_eq!(described(&[&format!("--{flag}={default}")]), described(&[]), "--{flag}");
+        }
+    }
 }
 
 #[test]

@@ -10,204 +10,227 @@ pub(super) use super::file::{Value, Values};
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Flags {
     /// TOML file with any of the settings below, written with `_` instead of `-` [env: SHOAL_CONFIG]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Node")]
     config: Option<String>,
     /// Directory for all data of this node [env: SHOAL_DATA_DIR] [default: ./shoal-data]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = "Node")]
     data_dir: Option<String>,
+    /// Name of this node in lists and messages: letters, digits, `.`, `_` and `-` [env: SHOAL_NAME]
+    /// [default: the host name]
+    #[arg(long, value_name = "NAME", help_heading = "Node")]
+    name: Option<String>,
+    /// Region of this node. The first node's region is that of the default registry [env: SHOAL_REGION]
+    /// [default: local]
+    #[arg(long, value_name = "NAME", help_heading = "Node")]
+    region: Option<String>,
+    /// Zone of this node inside its region. Nodes of one zone may fail together. Capitals are read as small letters,
+    /// and `_` and `.` as `-` [env: SHOAL_ZONE] [default: a]
+    #[arg(long, value_name = "NAME", help_heading = "Node")]
+    zone: Option<String>,
+    /// Format of the log: `text` or `json` [env: SHOAL_LOG_FORMAT] [default: text]
+    #[arg(long, value_name = "FORMAT", help_heading = "Node")]
+    log_format: Option<String>,
+    /// Time for which the node still serves clients after SIGTERM. Meanwhile /readyz answers 503, so that load
+    /// balancers notice [env: SHOAL_STOP_DELAY] [default: 1s]
+    #[arg(long, value_name = "TIME", help_heading = "Node")]
+    stop_delay: Option<String>,
+    /// Time for running requests to finish when the node stops [env: SHOAL_STOP_TIMEOUT] [default: 30s]
+    #[arg(long, value_name = "TIME", help_heading = "Node")]
+    stop_timeout: Option<String>,
+
     /// Address and port for HTTP [env: SHOAL_LISTEN] [default: 127.0.0.1:5000]
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", help_heading = "Clients")]
     listen: Option<String>,
-    /// URL at which clients reach the registry, such as `https://registry.example`; needed behind a proxy that changes
-    /// `Host` or does not send X-Forwarded-Proto [env: SHOAL_PUBLIC_URL] [default: the address in each request]
-    #[arg(long, value_name = "URL")]
+    /// URL at which clients reach the registry, such as `https://registry.example`. It is needed behind a proxy that
+    /// changes `Host` or does not send `X-Forwarded-Proto` [env: SHOAL_PUBLIC_URL]
+    /// [default: the address in each request]
+    #[arg(long, value_name = "URL", help_heading = "Clients")]
     public_url: Option<String>,
-    /// Addresses and networks of the proxies in front of this node, such as 10.0.0.0/24, separated by commas: from
-    /// these alone, X-Forwarded-For names the client [env: SHOAL_TRUSTED_PROXIES] [default: none]
-    #[arg(long, value_name = "NETWORKS")]
+    /// Addresses and networks of the proxies in front of this node, such as 10.0.0.0/24, separated by commas. The node
+    /// believes `X-Forwarded-For` only from these [env: SHOAL_TRUSTED_PROXIES] [default: none]
+    #[arg(long, value_name = "NETWORKS", help_heading = "Clients")]
     trusted_proxies: Option<String>,
-    /// Host names of the registries, such as `{account}.dkr.ecr.{region}.registry.example`, with a port if necessary;
-    /// host names in ECR's form are always accepted [env: SHOAL_REGISTRY_HOST]
+    /// Host names of the registries of all accounts, such as `{account}.images.{region}.registry.example`, with a port
+    /// if necessary. Set it on all nodes. Host names in ECR's form are always accepted [env: SHOAL_REGISTRY_HOST]
     /// [default: ECR's form, followed by the host name that the client uses]
-    #[arg(long, value_name = "TEMPLATE")]
+    #[arg(long, value_name = "TEMPLATE", help_heading = "Clients")]
     registry_host: Option<String>,
     /// Names of the cluster in the names of images, separated by commas, in addition to those of `shoal host-name set`.
     /// As a mirror, this node serves its own images only under these names [env: SHOAL_HOST_NAMES]
-    #[arg(long, value_name = "HOSTS")]
+    #[arg(long, value_name = "HOSTS", help_heading = "Clients")]
     host_names: Option<String>,
-    /// Name of this node in lists and messages [env: SHOAL_NAME] [default: the host name]
-    #[arg(long, value_name = "NAME")]
-    name: Option<String>,
-    /// Region of this node [env: SHOAL_REGION] [default: local]
-    #[arg(long, value_name = "NAME")]
-    region: Option<String>,
-    /// Zone of this node inside its region [env: SHOAL_ZONE] [default: a]
-    #[arg(long, value_name = "NAME")]
-    zone: Option<String>,
-    /// File with the password that root gets at the first start, instead of a generated one; ignored later, see
-    /// `shoal root-password` [env: SHOAL_ROOT_PASSWORD_FILE]
-    #[arg(long, value_name = "FILE")]
+
+    /// File with the first password of root. It counts only when the cluster is created. Later, use
+    /// `shoal root-password` [env: SHOAL_ROOT_PASSWORD_FILE] [default: generated, and printed once]
+    #[arg(long, value_name = "FILE", help_heading = "Access")]
     root_password_file: Option<String>,
-    /// Serve HTTPS with certificates that the cluster gets and renews by itself: `private` from an authority of its
-    /// own, see `shoal trust`; `acme` from Let's Encrypt or another ACME server [env: SHOAL_TLS]
-    #[arg(long, value_name = "SOURCE")]
-    tls: Option<String>,
-    /// Names for that certificate, separated by commas, in addition to the host of --public-url and, with `private`,
-    /// the names and addresses of this machine [env: SHOAL_TLS_NAMES]
-    #[arg(long, value_name = "NAMES")]
-    tls_names: Option<String>,
-    /// Accept the terms of service of the ACME server [env: SHOAL_ACME_ACCEPT_TERMS] [default: false]
+    /// Let everybody pull and list images, without a login [env: SHOAL_ANONYMOUS_PULL] [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    acme_accept_terms: Option<String>,
-    /// Directory of the ACME server [env: SHOAL_ACME_DIRECTORY] [default: that of Let's Encrypt]
-    #[arg(long, value_name = "URL")]
-    acme_directory: Option<String>,
-    /// Contact address for a new account at the ACME server [env: SHOAL_ACME_EMAIL]
-    #[arg(long, value_name = "ADDRESS")]
-    acme_email: Option<String>,
-    /// File with KEY-ID:HMAC-KEY, for ACME servers that demand an external account [env: SHOAL_ACME_EAB_FILE]
-    #[arg(long, value_name = "FILE")]
-    acme_eab_file: Option<String>,
-    /// Answer HTTP-01 challenges on this address, such as 0.0.0.0:80, in place of TLS-ALPN-01 on --listen
-    /// [env: SHOAL_ACME_HTTP_LISTEN]
-    #[arg(long, value_name = "ADDRESS")]
-    acme_http_listen: Option<String>,
-    /// Program that answers DNS-01 challenges, as wildcards need; it gets `present` or `cleanup`, and the name and
-    /// value of a TXT record [env: SHOAL_ACME_DNS_COMMAND]
-    #[arg(long, value_name = "PROGRAM")]
-    acme_dns_command: Option<String>,
-    /// Certificate chain (PEM) for HTTPS; loaded again when the file changes [env: SHOAL_TLS_CERT]
-    #[arg(long, value_name = "FILE")]
-    tls_cert: Option<String>,
-    /// Private key (PEM) of the certificate [env: SHOAL_TLS_KEY]
-    #[arg(long, value_name = "FILE")]
-    tls_key: Option<String>,
-    /// Allow pulls and lists without a login [env: SHOAL_ANONYMOUS_PULL] [default: false]
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "Access")]
     anonymous_pull: Option<String>,
-    /// Organization of all accounts, which policies test as `aws:PrincipalOrgID`; the same on all nodes
-    /// [env: SHOAL_ORGANIZATION_ID] [default: none]
-    #[arg(long, value_name = "ID")]
+    /// Organization of all accounts, such as `o-a1b2c3d4e5`, for policies that test `aws:PrincipalOrgID`. Set it on all
+    /// nodes [env: SHOAL_ORGANIZATION_ID] [default: none]
+    #[arg(long, value_name = "ID", help_heading = "Access")]
     organization_id: Option<String>,
+
+    /// Serve HTTPS with certificates that the cluster gets and renews by itself. `private` uses the cluster's own
+    /// authority, see `shoal trust`. `acme` uses Let's Encrypt or another ACME server [env: SHOAL_TLS]
+    #[arg(long, value_name = "SOURCE", help_heading = "Certificates")]
+    tls: Option<String>,
+    /// Further names and addresses for the certificate of --tls, separated by commas. It also has the host of
+    /// --public-url and, with `private`, the names and addresses of this machine [env: SHOAL_TLS_NAMES]
+    #[arg(long, value_name = "NAMES", help_heading = "Certificates")]
+    tls_names: Option<String>,
+    /// Your own certificate chain (PEM) for HTTPS, instead of --tls. The node loads it again when the file changes
+    /// [env: SHOAL_TLS_CERT]
+    #[arg(long, value_name = "FILE", help_heading = "Certificates")]
+    tls_cert: Option<String>,
+    /// Private key (PEM) of --tls-cert [env: SHOAL_TLS_KEY]
+    #[arg(long, value_name = "FILE", help_heading = "Certificates")]
+    tls_key: Option<String>,
     /// Allow plain HTTP on an address that is not loopback, although it sends passwords unencrypted
     /// [env: SHOAL_INSECURE_HTTP] [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "Certificates")]
     insecure_http: Option<String>,
-    /// Time for running requests to finish when the node stops [env: SHOAL_STOP_TIMEOUT] [default: 30s]
-    #[arg(long, value_name = "TIME")]
-    stop_timeout: Option<String>,
-    /// After SIGTERM, time for which /readyz answers 503 but this node still serves clients, until load balancers have
-    /// noticed [env: SHOAL_STOP_DELAY] [default: 1s]
-    #[arg(long, value_name = "TIME")]
-    stop_delay: Option<String>,
-    /// Format of the log: text or json [env: SHOAL_LOG_FORMAT] [default: text]
-    #[arg(long, value_name = "FORMAT")]
-    log_format: Option<String>,
+
+    /// Accept the terms of service of the ACME server. `--tls acme` needs this [env: SHOAL_ACME_ACCEPT_TERMS]
+    /// [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "ACME")]
+    acme_accept_terms: Option<String>,
+    /// Directory of the ACME server [env: SHOAL_ACME_DIRECTORY] [default: that of Let's Encrypt]
+    #[arg(long, value_name = "URL", help_heading = "ACME")]
+    acme_directory: Option<String>,
+    /// Contact address for a new account at the ACME server [env: SHOAL_ACME_EMAIL]
+    #[arg(long, value_name = "ADDRESS", help_heading = "ACME")]
+    acme_email: Option<String>,
+    /// File with KEY-ID:HMAC-KEY, for ACME servers that demand an external account [env: SHOAL_ACME_EAB_FILE]
+    #[arg(long, value_name = "FILE", help_heading = "ACME")]
+    acme_eab_file: Option<String>,
+    /// Answer HTTP-01 challenges on this address, such as 0.0.0.0:80, in place of TLS-ALPN-01 on --listen
+    /// [env: SHOAL_ACME_HTTP_LISTEN]
+    #[arg(long, value_name = "ADDRESS", help_heading = "ACME")]
+    acme_http_listen: Option<String>,
+    /// Program that answers DNS-01 challenges, which wildcard names need. Its arguments are `present` or `cleanup`, and
+    /// the name and value of a TXT record [env: SHOAL_ACME_DNS_COMMAND]
+    #[arg(long, value_name = "PROGRAM", help_heading = "ACME")]
+    acme_dns_command: Option<String>,
+
+    /// Maximum size of the blob cache, such as 10GiB. It holds blobs that the node fetched only for its clients, or
+    /// that the bucket has [env: SHOAL_CACHE_SIZE]
+    /// [default: a tenth of the volume; for a full node with a bucket, until only a fifth is free]
+    #[arg(long, value_name = "SIZE", help_heading = "Disk")]
+    cache_size: Option<String>,
+    /// Bytes of stored blobs to check for damage each second. With 0, the node checks only on request
+    /// [env: SHOAL_SCRUB_RATE] [default: 16MiB]
+    #[arg(long, value_name = "SIZE", help_heading = "Disk")]
+    scrub_rate: Option<String>,
+    /// Maximum size of each of the two audit logs: one has changes and denials, the other pulls and the entries of
+    /// edges. The oldest entries are deleted first. A full node also keeps copies of other nodes' logs
+    /// [env: SHOAL_AUDIT_SIZE] [default: 256MiB]
+    #[arg(long, value_name = "SIZE", help_heading = "Disk")]
+    audit_size: Option<String>,
+
+    /// Join a cluster at the first start, with a token of `shoal join-token create` [env: SHOAL_JOIN]
+    #[arg(long, value_name = "TOKEN", help_heading = "Other nodes")]
+    join: Option<String>,
+    /// Addresses of the nodes of the cluster, as host:port, separated by commas. With --cluster-key-file, give all
+    /// nodes the same list: the cluster forms itself from it. Otherwise it is needed only if the addresses of all nodes
+    /// changed at once [env: SHOAL_PEERS]
+    #[arg(long, value_name = "ADDRESSES", help_heading = "Other nodes")]
+    peers: Option<String>,
+    /// File with the cluster key from `shoal cluster key`. The nodes in --peers that have it form a cluster, and
+    /// further ones join it. Needs --peers [env: SHOAL_CLUSTER_KEY_FILE]
+    #[arg(long, value_name = "FILE", help_heading = "Other nodes")]
+    cluster_key_file: Option<String>,
     /// Address and port for other nodes, TCP and UDP [env: SHOAL_PEER_LISTEN]
     /// [default: the port after that of --listen]
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", help_heading = "Other nodes")]
     peer_listen: Option<String>,
     /// Addresses at which other nodes reach this one, as host:port, separated by commas [env: SHOAL_PEER_ADDRESSES]
     /// [default: this node's address in --peers, or --peer-listen; for a wildcard address, those of this machine]
-    #[arg(long, value_name = "ADDRESSES")]
+    #[arg(long, value_name = "ADDRESSES", help_heading = "Other nodes")]
     peer_addresses: Option<String>,
-    /// Addresses at which the nodes of the cluster are found, as host:port, separated by commas. With
-    /// --cluster-key-file: the same list on all nodes, from which the cluster forms itself. Otherwise needed only if
-    /// the addresses of all nodes changed at once [env: SHOAL_PEERS]
-    #[arg(long, value_name = "ADDRESSES")]
-    peers: Option<String>,
-    /// File with the cluster key from `shoal cluster key`: the nodes in --peers that have it form a cluster, and
-    /// further ones join it [env: SHOAL_CLUSTER_KEY_FILE]
-    #[arg(long, value_name = "FILE")]
-    cluster_key_file: Option<String>,
     /// Find the nodes of the cluster in this network segment by multicast DNS, and announce this one there
     /// [env: SHOAL_DISCOVER] [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "Other nodes")]
     discover: Option<String>,
-    /// Join a cluster at the first start, with a token of `shoal join-token create` [env: SHOAL_JOIN]
-    #[arg(long, value_name = "TOKEN")]
-    join: Option<String>,
-    /// On an edge without contact to the cluster: serve tags as it last knew them, marked as stale
-    /// [env: SHOAL_STALE_TAGS] [default: false]
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    stale_tags: Option<String>,
-    /// On an edge: longest time after the last contact for which --stale-tags applies [env: SHOAL_MAX_STALE]
-    /// [default: 24h]
-    #[arg(long, value_name = "TIME")]
-    max_stale: Option<String>,
-    /// On an edge: longest time after the last contact for which it serves images that are not public; 0: never without
-    /// contact [env: SHOAL_MAX_POLICY_AGE] [default: 24h]
-    #[arg(long, value_name = "TIME")]
-    max_policy_age: Option<String>,
-    /// On an edge: absence that is no problem, as a time such as 30d, as hours such as 22:00-06:00, or as both with a comma
-    /// [env: SHOAL_MAY_BE_AWAY] [default: 15m]
-    #[arg(long, value_name = "TIME")]
-    may_be_away: Option<String>,
-    /// On an edge with the edge key: let the cluster remove it after this absence, such as 1d. If it returns, it joins anew
-    /// [env: SHOAL_REMOVE_AFTER] [default: never]
-    #[arg(long, value_name = "TIME")]
-    remove_after: Option<String>,
-    /// On an edge: maximum size of the pushes that it accepts without contact to the cluster and delivers later, such
-    /// as 20GiB [env: SHOAL_OUTBOX] [default: 0]
-    #[arg(long, value_name = "SIZE")]
-    outbox: Option<String>,
-    /// File with user:password, such as a robot token's, with which an edge delivers these pushes
-    /// [env: SHOAL_OUTBOX_LOGIN_FILE]
-    #[arg(long, value_name = "FILE")]
-    outbox_login_file: Option<String>,
-    /// Bytes of stored blobs to check for damage each second, such as 16MiB; 0: none [env: SHOAL_SCRUB_RATE]
-    /// [default: 16MiB]
-    #[arg(long, value_name = "SIZE")]
-    scrub_rate: Option<String>,
-    /// Maximum size of the blob cache, such as 10GiB [env: SHOAL_CACHE_SIZE] [default: a tenth of the volume; with a
-    /// bucket, until a fifth is free]
-    #[arg(long, value_name = "SIZE")]
-    cache_size: Option<String>,
-    /// Maximum size of the audit log, such as 256MiB; the oldest entries are deleted first [env: SHOAL_AUDIT_SIZE]
-    /// [default: 256MiB]
-    #[arg(long, value_name = "SIZE")]
-    audit_size: Option<String>,
-    /// Private networks in which this node may reach other registries, webhooks and scanners, such as 10.0.0.0/8,
-    /// separated by commas; SIGHUP reads them again from --config [env: SHOAL_OUTGOING_NETWORKS] [default: none]
-    #[arg(long, value_name = "NETWORKS")]
-    outgoing_networks: Option<String>,
-    /// Time for which an image of an upstream registry is served without checking whether its tag was moved there
-    /// [env: SHOAL_UPSTREAM_TTL] [default: 24h]
-    #[arg(long, value_name = "TIME")]
-    upstream_ttl: Option<String>,
-    /// Maximum bytes of blobs each second to nodes of the same zone, and from them, such as 100MiB, or by the hour:
-    /// "100MiB, 08:00-18:00 10MiB" [env: SHOAL_SITE_RATE] [default: unlimited]
-    #[arg(long = "site-rate", value_name = "RATE")]
+
+    /// Maximum bytes of blobs each second to nodes of the same zone, and as many from them, such as 100MiB. Some hours
+    /// can have another rate: `100MiB, 08:00-18:00 10MiB`. Where hours overlap, the lowest rate holds
+    /// [env: SHOAL_SITE_RATE] [default: unlimited]
+    #[arg(long = "site-rate", value_name = "RATE", help_heading = "Bandwidth")]
     zone_rate: Option<String>,
     /// Like --site-rate, for nodes in other zones of the region [env: SHOAL_REGION_RATE] [default: unlimited]
-    #[arg(long, value_name = "RATE")]
+    #[arg(long, value_name = "RATE", help_heading = "Bandwidth")]
     region_rate: Option<String>,
     /// Like --site-rate, for nodes in other regions [env: SHOAL_WIDE_AREA_RATE] [default: unlimited]
-    #[arg(long, value_name = "RATE")]
+    #[arg(long, value_name = "RATE", help_heading = "Bandwidth")]
     wide_area_rate: Option<String>,
-    /// Maximum bytes each month between this node and other regions, such as 20GiB/month, or "20GiB/month from 15" if
-    /// the month begins on that day; the last fifth is reserved for clients [env: SHOAL_WIDE_AREA_BUDGET]
-    /// [default: unlimited]
-    #[arg(long, value_name = "BUDGET")]
+    /// Maximum bytes each month between this node and other regions, such as 20GiB/month. Write `20GiB/month from 15`
+    /// if the month begins on that day. The last fifth is reserved for clients [env: SHOAL_WIDE_AREA_BUDGET]
+    /// [default: no limit]
+    #[arg(long, value_name = "BUDGET", help_heading = "Bandwidth")]
     wide_area_budget: Option<String>,
-    /// When to ask for layers as deltas, at an edge or from other regions: auto (on slow links and with a budget),
-    /// always, or never, which also sends none [env: SHOAL_DELTAS] [default: auto]
-    #[arg(long, value_name = "WHEN")]
-    deltas: Option<String>,
-    /// Offset of this node's local time from UTC, such as +02:00, for the hours of rates and for midnight
-    /// [env: SHOAL_UTC_OFFSET] [default: +00:00]
-    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    /// Offset of this node's local time from UTC, such as +02:00, for the hours and months in its settings. It does not
+    /// follow summer time [env: SHOAL_UTC_OFFSET] [default: +00:00]
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, help_heading = "Bandwidth")]
     utc_offset: Option<String>,
-    /// Maximum number of blob requests from nodes of the same zone that this node serves in parallel, fewer over slow
-    /// connections; others wait or go to another node [env: SHOAL_SITE_SLOTS] [default: 16]
-    #[arg(long = "site-slots", value_name = "NUMBER")]
+    /// When to ask for layers as deltas, at an edge or from other regions: `auto`, `always` or `never`. `auto` asks on
+    /// slow links and with a budget. With `never`, the node also sends none [env: SHOAL_DELTAS] [default: auto]
+    #[arg(long, value_name = "WHEN", help_heading = "Bandwidth")]
+    deltas: Option<String>,
+    /// Maximum number of blob requests from nodes of the same zone that this node serves in parallel. Over slow
+    /// connections it serves fewer. Other requests wait or go to another node [env: SHOAL_SITE_SLOTS] [default: 16]
+    #[arg(long = "site-slots", value_name = "NUMBER", help_heading = "Bandwidth")]
     zone_slots: Option<String>,
     /// Like --site-slots, for nodes in other zones of the region [env: SHOAL_REGION_SLOTS] [default: 16]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", help_heading = "Bandwidth")]
     region_slots: Option<String>,
     /// Like --site-slots, for nodes in other regions [env: SHOAL_WIDE_AREA_SLOTS] [default: 16]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", help_heading = "Bandwidth")]
     wide_area_slots: Option<String>,
+
+    /// Without contact to the cluster, serve tags as the edge last knew them, marked as stale [env: SHOAL_STALE_TAGS]
+    /// [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "Edges")]
+    stale_tags: Option<String>,
+    /// Longest time after the last contact for which --stale-tags applies [env: SHOAL_MAX_STALE] [default: 24h]
+    #[arg(long, value_name = "TIME", help_heading = "Edges")]
+    max_stale: Option<String>,
+    /// Longest time after the last contact for which the edge serves images that need a permission. With `0s`, it never
+    /// serves them without contact [env: SHOAL_MAX_POLICY_AGE] [default: 24h]
+    #[arg(long, value_name = "TIME", help_heading = "Edges")]
+    max_policy_age: Option<String>,
+    /// Absence that is not reported as a problem: a time such as 30d, hours such as 22:00-06:00, or both with a comma
+    /// [env: SHOAL_MAY_BE_AWAY] [default: 15m]
+    #[arg(long, value_name = "TIME", help_heading = "Edges")]
+    may_be_away: Option<String>,
+    /// Let the cluster remove the edge after this absence, such as 1d. If it returns, it joins anew. So it needs the
+    /// edge key as --cluster-key-file [env: SHOAL_REMOVE_AFTER] [default: never]
+    #[arg(long, value_name = "TIME", help_heading = "Edges")]
+    remove_after: Option<String>,
+    /// Space for pushes that the edge accepts without contact to the cluster and delivers later, such as 20GiB. Needs
+    /// --outbox-login-file [env: SHOAL_OUTBOX] [default: 0]
+    #[arg(long, value_name = "SIZE", help_heading = "Edges")]
+    outbox: Option<String>,
+    /// File with user:password, such as a robot token's, with which the edge delivers the pushes of its outbox
+    /// [env: SHOAL_OUTBOX_LOGIN_FILE]
+    #[arg(long, value_name = "FILE", help_heading = "Edges")]
+    outbox_login_file: Option<String>,
+
+    /// Private networks that this node may reach, such as 10.0.0.0/8, separated by commas. This applies to other
+    /// registries, buckets, webhooks, identity providers, scanners and mirrors of advisories. SIGHUP reads them again
+    /// from --config [env: SHOAL_OUTGOING_NETWORKS] [default: none]
+    #[arg(long, value_name = "NETWORKS", help_heading = "Other servers")]
+    outgoing_networks: Option<String>,
+    /// Time for which a cached tag is served without asking the other registry whether it has moved. A cache's own
+    /// --tag-ttl comes first [env: SHOAL_UPSTREAM_TTL] [default: 24h]
+    #[arg(long, value_name = "TIME", help_heading = "Other servers")]
+    upstream_ttl: Option<String>,
 }
 
 impl Flags {

@@ -48,7 +48,7 @@ fn commands_in(text: &str) -> impl Iterator<Item = &str> {
             !before.ends_with(|letter: char| letter.is_alphanumeric() || "/-_.".contains(letter));
         let has_subcommand =
             command[name.len()..].starts_with(|letter: char| letter.is_alphabetic() || letter == '{');
-        let ends: &[&str] = if before.ends_with('`') { &["`"] } else { &["\n", " shows ", " lists "] };
+        let ends: &[&str] = if before.ends_with('`') { &["`"] } else { &["\n", ")\"", " shows ", " lists "] };
         let command = ends.iter().fold(command, |command, end| command.split(end).next().unwrap());
         let is_other = NO_COMMANDS.iter().any(|other| command.starts_with(other));
         (begins_word && has_subcommand && !is_other).then_some(command)

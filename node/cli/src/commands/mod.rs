@@ -226,9 +226,9 @@ pub enum Command {
     Layout(layout::Command),
     /// Write status, settings, metrics and logs into a file, for those who help you
     SupportBundle(support_bundle::SupportBundleArgs),
-    /// Print a script that completes commands and names
+    /// Print a script that completes commands and names.
     ///
-    /// To load it: eval "$(shoal completions bash)"
+    /// To load it: `eval "$(shoal completions bash)"`
     Completions {
         /// Name of your shell
         #[arg(value_name = "SHELL")]

@@ -86,7 +86,7 @@ pub struct SettingsArgs {
     /// --public-url of the nodes]
     #[arg(long = "audience", value_name = "TEXT")]
     audiences: Vec<String>,
-    /// File with the issuer's public keys (JWKS), if the nodes cannot reach it: kubectl get --raw /openid/v1/jwks
+    /// File with the issuer's public keys (JWKS), if the nodes cannot reach it: `kubectl get --raw /openid/v1/jwks`
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
     /// File with the certificate (PEM) of a private authority that signed the issuer's certificate

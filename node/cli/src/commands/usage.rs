@@ -31,8 +31,8 @@ pub struct Command {
     /// Show one line for each repository, account or day
     #[arg(long, value_enum, default_value_t = Grouping::Repository)]
     by: Grouping,
-    /// File with prices, as JSON: {"currency": "EUR", "gib_month": 0.1, "near_gib": 0, "outside_gib": 0.09,
-    /// "million_requests": 1, "bucket_gib_month": 0.023}
+    /// File with prices, as JSON: `{"currency": "EUR", "gib_month": 0.1, "near_gib": 0, "outside_gib": 0.09,
+    /// "million_requests": 1, "bucket_gib_month": 0.023}`
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
     /// Print comma-separated values, with sizes in bytes
