@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::name::{Reference, RepositoryName};
 
-/// Allowed lengths of a cool-down: an hour to 90 days.
+/// Length of a cool-down, in seconds.
 pub const COOL_DOWN_SECONDS: RangeInclusive<u64> = 3600..=90 * 24 * 3600;
-/// Deletions after upstream that one cache makes in a day, before it stops.
+/// Maximum number of images that a cache with `--when-deleted delete` deletes in a day. Then it stops deleting, and
+/// `shoal status` shows a problem.
 pub const MAX_DAILY_DELETIONS: u32 = 100;
 /// Ends the messages about refusals, which a client of a mirror can avoid.
 pub const FALLBACK_ADVICE: &str = "clients that use Shoal as a mirror ask upstream after a refusal: prevent that with \

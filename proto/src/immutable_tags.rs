@@ -6,9 +6,11 @@ use serde::{Deserialize, Serialize};
 use crate::name::Tag;
 use crate::settings::TagFilter;
 
-/// Maximum number of patterns in a registry. All are read whenever a tag moves.
+/// Maximum number of repository patterns with immutable tags in a registry.
+///
+/// All are read whenever a tag moves.
 pub const MAX_PATTERNS: usize = 1000;
-/// Maximum number of tag filters in one rule.
+/// Maximum number of tag filters for one repository pattern. Each `--tag` is one filter.
 pub const MAX_FILTERS: usize = 100;
 
 /// The rule of one pattern. The default covers all tags.

@@ -28,9 +28,10 @@ pub const IMPORT_HEADER: &str = "shoal-import";
 pub const AUTHOR_PREFIX: &str = "import from ";
 /// Time between two passes of a move.
 const MOVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Shortest time between two passes of a mirror, in seconds.
 const MIN_INTERVAL_SECONDS: u64 = 10;
 const MAX_INTERVAL_SECONDS: u64 = 366 * 24 * 3600;
-/// Lowest rate in bytes per second. Slower downloads count as stalled.
+/// Lowest `--rate` of an import, in bytes a second. Slower downloads count as stalled.
 const MIN_RATE: u64 = 16 << 10;
 /// Start of 2013, before the first container images. Reproducible builds date their images 1970 or 1980.
 const EARLIEST_TIME_MS: u64 = 1_356_998_400_000;

@@ -10,7 +10,7 @@ use crate::name::{RepositoryName, Tag};
 use crate::referrer::is_fallback_tag;
 use crate::settings::matches_wildcards;
 
-/// Maximum number of patterns in one list.
+/// Maximum number of patterns in one filter, such as `--repository`.
 pub const MAX_PATTERNS: usize = 100;
 /// Maximum length of a pattern, bytes.
 pub const MAX_PATTERN: usize = 256;

@@ -21,17 +21,19 @@ use crate::name::Tag;
 pub use error::LifecyclePolicyError;
 pub use pattern::{ArtifactType, TagPattern, TagPrefix};
 
-/// Maximum length of a policy in characters (ECR API, LifecyclePolicyText). The API's minimum of 100 needs no check,
-/// because every valid policy is longer.
+/// Maximum length of a lifecycle policy in characters.
+///
+/// ECR API, LifecyclePolicyText. The API's minimum of 100 needs no check, because every valid policy is longer.
 pub const MAX_LIFECYCLE_POLICY: usize = 30_720;
-/// Maximum number of rules in a policy.
+/// Maximum number of rules in a lifecycle policy.
 pub const MAX_RULES: usize = 50;
-/// Maximum number of patterns, prefixes or artifact types in one list of a rule. ECR has no such limit; this one
-/// bounds the time to evaluate a policy.
+/// Maximum number of patterns, prefixes or artifact types in one list of a rule. ECR has no such limit.
+///
+/// It bounds the time to evaluate a policy.
 pub const MAX_LIST_ITEMS: usize = 100;
-/// Maximum number of `*` in a pattern.
+/// Maximum number of `*` in a pattern of a rule.
 pub const MAX_WILDCARDS: usize = 4;
-/// Minimum number of days that an image is archived before a rule may expire it.
+/// Minimum time for which an image is archived before a rule may expire it, in days.
 pub const MIN_ARCHIVED_DAYS: u32 = 90;
 /// Maximum priority and count: the API uses signed 32-bit integers.
 pub const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();

@@ -13,7 +13,9 @@ use crate::digest::{Digest, DigestError};
 use crate::strict_json;
 use crate::text::shorten;
 
-/// Maximum size of a manifest in bytes (OCI distribution-spec: registries should accept at least 4 MiB).
+/// Maximum size of a manifest in bytes. A push of a larger one gets 413.
+///
+/// OCI distribution-spec: registries should accept at least 4 MiB.
 pub const MAX_MANIFEST_BYTES: usize = 4 << 20;
 /// Maximum length of a media type or artifact type in bytes (RFC 6838 allows 127 on each side of the slash).
 pub const MAX_MEDIA_TYPE: usize = 255;

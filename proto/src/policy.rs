@@ -29,8 +29,9 @@ use crate::policy::key::ConditionKey;
 use crate::policy::pattern::ArnPattern;
 use crate::policy::principal::PrincipalName;
 
-/// Maximum length of a policy in characters (ECR API, RepositoryPolicyText and RegistryPolicyText; IAM quotas for
-/// roles).
+/// Maximum length of the policy of a repository or registry, in characters.
+///
+/// The parser applies it to all policies (ECR API, RepositoryPolicyText and RegistryPolicyText; IAM quotas for roles).
 pub const MAX_POLICY: usize = 10_240;
 /// Maximum nesting of objects and lists: document, statements, statement, Condition, operator, values.
 pub const MAX_DEPTH: usize = 6;

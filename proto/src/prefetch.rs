@@ -18,9 +18,9 @@ use crate::referrer::is_fallback_tag;
 use crate::repository_pattern::RepositoryPattern;
 use crate::settings::matches_wildcards;
 
-/// Maximum number of rules in a cluster.
+/// Maximum number of prefetch rules in a cluster.
 pub const MAX_RULES: usize = 500;
-/// Maximum number of regions, of zones, of labels and of nodes in one rule.
+/// Maximum number of regions in a prefetch rule. It can have as many zones, labels and nodes.
 pub const MAX_SELECTOR_ENTRIES: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

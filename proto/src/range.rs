@@ -5,8 +5,9 @@ use std::str::FromStr;
 
 use crate::text::consists_of;
 
-/// Maximum number of ranges in a request. podman requests a range for each changed part of a `zstd:chunked` layer, and
-/// sends fewer after a 400.
+/// Maximum number of byte ranges in a request. A request with more gets 400.
+///
+/// podman requests a range for each changed part of a `zstd:chunked` layer, and sends fewer after a 400.
 pub const MAX_RANGES: usize = 1024;
 
 /// Range `start..end` of bytes; never empty.

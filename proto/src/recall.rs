@@ -9,7 +9,7 @@ use crate::text::text_type;
 pub const MAX_RECALLS: usize = 1000;
 /// Maximum of [`Recall::parts`], which must fit into one document.
 pub const MAX_PARTS: usize = 1000;
-/// Maximum length of a reason, in characters.
+/// Maximum length of the reason for a recall, in characters.
 pub const MAX_REASON: usize = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -17,7 +17,7 @@ pub use quota::Quota;
 pub(crate) use template::ROOT;
 pub use template::{CreationTemplate, Scenario, TemplateError};
 
-/// Maximum number of tag filters in a repository.
+/// Maximum number of tag filters for a single repository.
 pub const MAX_TAG_FILTERS: usize = 5;
 /// Maximum length of a tag filter in bytes.
 pub const MAX_TAG_FILTER_LENGTH: usize = 128;

@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 /// Character with which some editors begin a file.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Usual limit for the size of a file, in bytes.
+/// Usual limit for a file that you write, such as a policy or the settings, in bytes.
 pub const MAX_SIZE: u64 = 1 << 20;
 
 /// First bytes of files that are no plain text.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use crate::text::{consists_of, shorten, text_type};
 
-/// Maximum number of names in a certificate, as at Let's Encrypt.
+/// Maximum number of names in a certificate. Let's Encrypt has the same limit.
 pub const MAX_TLS_NAMES: usize = 100;
 
 pub type TlsNames = BTreeSet<TlsName>;

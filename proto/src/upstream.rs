@@ -11,17 +11,19 @@ use crate::name::RepositoryName;
 use crate::repository_pattern::can_match_a_name;
 use crate::settings::{CreationTemplate, DocumentId, ROOT, matches_wildcards};
 
-/// Maximum number of patterns that a cache allows or denies, and the length of one in bytes.
+/// Maximum number of patterns that a cache allows. It can deny as many.
 const MAX_PATTERNS: usize = 100;
 const MAX_PATTERN: usize = 256;
 /// Registries in which each name has an owner and a slash.
 const HOSTS_WITH_OWNERS: [&str; 6] =
     [DOCKER_HUB_HOST, "quay.io", "ghcr.io", "gcr.io", "public.ecr.aws", "registry.gitlab.com"];
-/// Maximum of [`Upstream::tag_ttl`].
+/// Longest `--tag-ttl` of a cache.
 pub const MAX_TAG_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Common names of Docker Hub's registry.
 const DOCKER_HUB: [&str; 3] = ["docker.io", "index.docker.io", "hub.docker.com"];
-/// Maximum length of a pull-through cache's prefix in bytes (ECR API, `ecrRepositoryPrefix`).
+/// Maximum length of a cache's prefix in characters.
+///
+/// ECR API, `ecrRepositoryPrefix`.
 pub const MAX_CACHE_PREFIX: usize = 30;
 /// Host name of Docker Hub's registry.
 const DOCKER_HUB_HOST: &str = "registry-1.docker.io";

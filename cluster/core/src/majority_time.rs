@@ -1,7 +1,8 @@
 //! Decides by which time a leader dates a log entry. While a majority of the voters has right clocks, no entry is dated
 //! more than [`MAX_DIFFERENCE_MS`] ahead.
 
-/// Largest difference between two clocks that agree, in milliseconds.
+/// Largest difference between the clocks of two nodes that agree, in milliseconds. `shoal status` names a full node
+/// whose clock differs by more from most others.
 pub const MAX_DIFFERENCE_MS: u64 = 30_000;
 
 /// The clocks of the voters, as a leader knows them. All times are milliseconds since 1970.

@@ -16,7 +16,7 @@ use crate::validity::LEEWAY_SECONDS;
 
 /// Audience of these tokens. No other API accepts them.
 const AUDIENCE: &str = "shoal-console";
-/// Lifetime of a session, in seconds.
+/// Lifetime of a session in the web console after a login with a password, in seconds.
 pub const SESSION_SECONDS: u64 = 12 * 3600;
 
 /// A valid session token.

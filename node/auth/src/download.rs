@@ -14,7 +14,7 @@ use crate::token::{TokenError, Tokens};
 
 /// Audience of tokens that read one layer (`GetDownloadUrlForLayer`).
 const DOWNLOAD_AUDIENCE: &str = "shoal-download";
-/// Lifetime of a download token, in seconds.
+/// Lifetime of an address from `GetDownloadUrlForLayer`, in seconds.
 const DOWNLOAD_SECONDS: u64 = 3600;
 
 /// A download token that is still valid.

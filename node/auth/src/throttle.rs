@@ -10,14 +10,22 @@ use parking_lot::Mutex;
 
 /// Maximum number of (user, address) pairs that are remembered.
 const PAIRS_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
-/// Number of wrong passwords for a user from one address that are not slowed down, because people mistype.
+/// Number of different wrong passwords for one user from one address, before attempts are slowed down. For IPv6, a /64
+/// network counts as one address.
+///
+/// People mistype.
 const FREE_ATTEMPTS: u32 = 10;
-/// Minimum time between two attempts once [`FREE_ATTEMPTS`] are used up.
+/// Minimum time between further attempts for that user from that address. Faster ones get 429.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
-/// Limits for all users at one address together. Password checks are expensive, and their queue is short.
+/// Number of different wrong passwords for all users from one address, before attempts are slowed down.
+///
+/// Password checks are expensive, and their queue is short.
 const FREE_ATTEMPTS_PER_ADDRESS: u32 = 200;
+/// Minimum time between further attempts from that address. Faster ones get 429.
 const ATTEMPT_INTERVAL_PER_ADDRESS: Duration = Duration::from_millis(200);
-/// Time after which a count starts again at 0, so that rare mistakes at a busy address never add up.
+/// Time after which a count of wrong passwords starts again at 0.
+///
+/// So rare mistakes at a busy address never add up.
 const RESET_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// Wrong passwords per user and address.

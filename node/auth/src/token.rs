@@ -34,9 +34,9 @@ pub const SERVICE: &str = "shoal";
 const REFRESH_AUDIENCE: &str = "shoal-refresh";
 /// Audience of authorization tokens, which GetAuthorizationToken returns as docker's password.
 const AUTHORIZATION_AUDIENCE: &str = "shoal-password";
-/// Lifetime of an authorization token, in seconds.
+/// Lifetime of an authorization token, in seconds. `aws ecr get-login-password` prints such a token.
 const AUTHORIZATION_SECONDS: u64 = 12 * 3600;
-/// Lifetime of an access token, in seconds.
+/// Lifetime of an access token, in seconds. docker gets this bearer token from `/token`, and renews it by itself.
 pub const ACCESS_SECONDS: u64 = 300;
 /// Lifetime of a refresh token, in seconds.
 const REFRESH_SECONDS: u64 = 90 * 24 * 3600;

@@ -28,6 +28,9 @@ use crate::volume::VolumeSpace;
 
 /// Number of files that one blocking task checks. Limited, because a node that stops waits for the task.
 const CHECKS_PER_TASK: usize = 256;
+/// Maximum number of open uploads of one user at a node. A further one ends the upload that was idle for longest. If
+/// none is abandoned, it gets 429.
+const UPLOADS_PER_PRINCIPAL: usize = 1000;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -40,9 +43,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the defaults: 1000 uploads for each principal.
+    /// Returns the defaults.
     pub fn new(node: NodeId) -> Self {
-        Self { node, reserve_bytes: None, uploads_per_principal: 1000 }
+        Self { node, reserve_bytes: None, uploads_per_principal: UPLOADS_PER_PRINCIPAL }
     }
 }
 

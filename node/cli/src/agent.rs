@@ -20,7 +20,8 @@ use crate::tls::{self, KeyVerifier};
 
 /// Longest time for one request whose response is not streamed.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest time to connect to a node, and for its response to the first request.
+/// Longest time to connect to a node, and for its first response. Then the command tries the next address, or ends with
+/// exit code 3.
 pub(crate) const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time without any bytes in a streamed transfer. It is long because a node may write a whole large blob to
 /// disk before it responds.

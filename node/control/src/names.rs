@@ -17,6 +17,7 @@ use serde::Deserialize;
 use crate::{Control, Error, Result};
 
 const DEFAULT_PAGE_SIZE: usize = 100;
+/// Maximum number of entries on a page of the admin API.
 const MAX_PAGE_SIZE: usize = 1000;
 
 pub(crate) const NO_NODE: Error = Error::NotFound("there is no such node");

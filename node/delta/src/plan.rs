@@ -8,7 +8,9 @@ use crate::segment::{MAX_BASE_SIZE, MAX_BASE_SPANS, Segment, TOKENS_PER_SEGMENT}
 use crate::sketch::{Region, Regions};
 use crate::span::Span;
 
-/// Largest target and base, in bytes. Larger ones would have too few samples in each region.
+/// Largest layer that is sent as a delta, or used as its base, in bytes.
+///
+/// Larger ones would have too few samples in each region.
 pub const MAX_BLOB_SIZE: u64 = 16 << 30;
 /// A delta that has more than this percentage of the bytes is not worth its cost.
 const MAX_PERCENT: u64 = 70;

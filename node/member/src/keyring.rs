@@ -20,7 +20,7 @@ use runtime::data_dir::{make_private, write_private};
 const FILE_NAME: &str = "secrets.keys";
 /// File with the keys that have made room for new ones. Nodes never use them; very old backups may need them.
 const RETIRED_FILE_NAME: &str = "secrets.keys.retired";
-/// Maximum number of keys. Each rotation adds one.
+/// Maximum number of encryption keys of a cluster. Each rotation adds one.
 pub const MAX_KEYS: usize = 64;
 /// Largest key file that is read, in bytes.
 const MAX_FILE_SIZE: u64 = 8 << 10;

@@ -17,6 +17,7 @@ use crate::remote::{
 };
 use crate::response::HttpResponse;
 
+/// Maximum number of tags of a repository in another registry.
 const MAX_TAGS: usize = 100_000;
 /// Bytes that are kept of a name in a list of tags. Tags and digests are shorter.
 const MAX_NAME_LENGTH: usize = 200;

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::remote::{RESPONSE_TIMEOUT, RemoteError, check_status};
 use crate::response::HttpResponse;
 
+/// Maximum number of pages of a list in another registry.
 pub(crate) const MAX_PAGES: usize = 2000;
 /// Maximum size of a page, in bytes.
 const MAX_PAGE_SIZE: usize = 16 << 20;

@@ -16,7 +16,7 @@ use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, RemoteManifest, check_status,
 };
 
-/// Maximum number of referrers that are returned for one image.
+/// Maximum number of signatures and other referrers of one image that are read from another registry.
 const MAX_REFERRERS: usize = 1000;
 /// Maximum number of pages that are read for one image.
 const MAX_PAGES: usize = 10;

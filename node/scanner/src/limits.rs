@@ -6,11 +6,11 @@ use std::time::Duration;
 /// result contains the packages found so far and the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Uncompressed bytes of a layer.
+    /// Maximum uncompressed size of a layer, in bytes. The rest is not read, and the result says so.
     pub layer_bytes: u64,
     /// Ratio of uncompressed to compressed bytes. Applies once a layer has more than 64 MiB uncompressed.
     pub ratio: u64,
-    /// Entries of a layer.
+    /// Maximum number of files and folders in a layer. The rest is not read, and the result says so.
     pub entries: u64,
     /// Files and folders of lower layers that a layer removes.
     pub whiteouts: usize,
@@ -22,9 +22,11 @@ pub struct Limits {
     pub database_bytes: u64,
     /// Bytes of a file with the metadata of packages.
     pub metadata_bytes: u64,
-    /// Bytes of an archive or a program. It is stored in an unnamed temporary file while it is read.
+    /// Largest archive or program that is read, in bytes. A larger one is skipped, and the result says so.
+    ///
+    /// It is stored in an unnamed temporary file while it is read.
     pub archive_bytes: u64,
-    /// Depth of archives inside archives.
+    /// Maximum depth of archives inside archives.
     pub archive_depth: u32,
     /// Entries of an archive, including those of the archives inside it.
     pub archive_entries: u64,
@@ -32,7 +34,7 @@ pub struct Limits {
     pub archive_unpacked_bytes: u64,
     /// Packages listed in one file.
     pub packages: usize,
-    /// Time for reading one layer. Unlike the other limits, exceeding it fails the scan.
+    /// Maximum time for reading one layer. Then the scan fails.
     pub time: Duration,
 }
 

@@ -10,11 +10,12 @@ use store::bandwidth::{BandwidthPolicy, Budget, HourlyRate, Rate};
 use super::source::Values;
 use super::value::{Size, parse, parse_optional};
 
-/// Maximum number of parallel responses over one class of connections. Each response takes a stream, and memory for a
-/// piece.
+/// Highest value of `--site-slots`, `--region-slots` and `--wide-area-slots`.
+///
+/// Each response takes a stream, and memory for a piece.
 const MAX_SLOTS: usize = 1024;
 
-/// Maximum number of daily windows with a rate of their own.
+/// Maximum number of daily time windows in one such rate.
 const MAX_WINDOWS: usize = 24;
 
 /// Last day on which a month of the budget may begin. Every month has this day.

@@ -14,7 +14,7 @@ use super::source::{Value, Values};
 use super::value::{CloudLabel, Size, parse, parse_optional};
 use super::{Config, edge, exchange, forming, outgoing, password_file, tls};
 
-/// Minimum size of the audit log in bytes.
+/// Lowest value of `--audit-size`, in bytes.
 const MIN_AUDIT_SIZE: u64 = 1 << 20;
 
 /// Returns the configuration, which is valid only if no mistake was added. `None` always comes with a mistake.

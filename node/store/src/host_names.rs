@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{RegistryError, Result};
 
 const SETTING: &str = "SHOAL_HOST_NAMES";
+/// Maximum number of names in `shoal host-name set`, and in `--host-names`.
 const MAX_NAMES: usize = 100;
 /// Maximum length of a name with its port, and with an account and a region before it.
 const MAX_LENGTH: usize = 300;

@@ -21,7 +21,8 @@ use runtime::wall_clock::now_ms;
 
 use crate::error::{RegistryError, Result};
 
-/// Maximum number of images whose pulls wait for a report. Pulls of further images are not recorded.
+/// Maximum number of images whose pulls a node remembers while it cannot report them. Pulls of further images are not
+/// recorded.
 const MAX_IMAGES: usize = 100_000;
 /// Minimum time between two recorded pulls of an image, in milliseconds.
 const MIN_RECORD_INTERVAL_MS: u64 = 60 * 60 * 1000;

@@ -12,12 +12,15 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{RegistryError, Result};
 
-/// Larger uploads have a queue of their own, since their copies can take minutes. In bytes.
+/// Largest upload that counts as small, in bytes. Small and large uploads wait in separate queues.
+///
+/// The copies of large ones can take minutes.
 const MAX_SMALL_SIZE: u64 = 1 << 20;
-/// Maximum number of uploads that finish at the same time, in each queue.
+/// Maximum number of uploads that a node finishes at the same time, in each queue. The others wait for their turn.
 const MAX_FINISHING: usize = 32;
+/// Maximum number of uploads that wait in each queue. Further ones get 429.
 const MAX_WAITING: usize = 1024;
-/// An upload stops waiting when no other of its queue has succeeded for this long.
+/// Longest wait in a queue in which no upload succeeds. Then the upload gets 429.
 const MAX_STANDSTILL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]

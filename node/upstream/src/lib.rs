@@ -85,7 +85,7 @@ pub use whole_image::Requester;
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
 /// Maximum number of pending tags that are counted for the metric, or searched for prefetch rules.
 pub const MAX_LISTED_PENDING_TAGS: usize = 10_000;
-/// Maximum number of upstream's tags that one prefetch rule fetches.
+/// Maximum number of tags that one prefetch rule fetches through a cache.
 const MAX_PREFETCHED_TAGS: usize = 100;
 /// Maximum number of upstream's tag lists in memory. Each can have 100,000 tags.
 const MAX_TAG_LISTS: NonZeroUsize = NonZeroUsize::new(64).unwrap();

@@ -13,7 +13,7 @@ use crate::name::RepositoryName;
 use crate::secret::EncryptedSecret;
 use crate::size;
 
-/// Shortest time between two backups, seconds.
+/// Shortest time between two scheduled backups, in seconds.
 pub const MIN_INTERVAL_SECONDS: u64 = 60;
 
 /// Schedule and target of the cluster's backups.

@@ -12,7 +12,7 @@ use derive_more::Display;
 
 use crate::text::consists_of;
 
-/// Maximum number of `host:port` entries in an address.
+/// Maximum number of addresses in `--peers`, and in `--peer-addresses`.
 pub const MAX_HOSTS: usize = 8;
 /// Maximum length of a host in bytes, without brackets (RFC 1035 §2.3.4).
 pub const MAX_HOST: usize = 253;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::keys::{PublicKey, SignatureAlgorithm};
 use crate::strict_json;
 
-/// Longest token that docker clients may send, in bytes.
+/// Longest token of a CI job or pod that a docker client may send, in bytes.
 pub const MAX_TOKEN_SIZE: usize = 12 << 10;
 /// Tolerated difference between the clocks of a provider and the cluster, in seconds.
 const LEEWAY_SECONDS: u64 = 60;

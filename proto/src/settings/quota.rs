@@ -10,7 +10,7 @@ use super::SettingsError;
 pub enum Quota {
     /// Number of repositories in a registry.
     Repositories,
-    /// Number of images in a repository, without archived ones.
+    /// Number of images in a repository. An index and each of its platforms count, but archived images do not.
     Images,
     /// Number of tags of an image.
     Tags,
@@ -26,7 +26,7 @@ pub enum Quota {
     PullThroughCacheRules,
     /// Number of principals in a registry whose pulls are not recorded.
     PullTimeExclusions,
-    /// Hours for which an expired image can be restored. 0: expired images are deleted immediately.
+    /// Hours for which a deleted or expired image can be restored. With 0, there is no trash.
     TrashHours,
     /// Requests per second to one node, of all operations together.
     Requests,

@@ -35,37 +35,41 @@ pub enum PrincipalRefusal {
 /// Limit of an account or principal. All are constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Limit {
-    /// Bytes of the name of an account or robot token, of a password's hash, or of an encrypted secret.
+    /// Maximum length of the name of an account or robot token, in bytes.
+    ///
+    /// Also of a password's hash, and of an encrypted secret.
     Text,
-    /// Users in an account.
+    /// Maximum number of users in an account.
     Users,
-    /// Groups in an account.
+    /// Maximum number of groups in an account.
     Groups,
-    /// Roles in an account.
+    /// Maximum number of roles in an account.
     Roles,
-    /// Groups that a user is in.
+    /// Maximum number of groups that a user is in.
     GroupsOfUser,
-    /// Policies of a user, group or role.
+    /// Maximum number of policies of a user, group or role.
     Policies,
-    /// Total bytes of the policies of a user, group or role.
+    /// Maximum size of all policies of a user, group or role together, in bytes.
     PolicyBytes,
-    /// Bytes of a role's trust policy.
+    /// Maximum size of a role's trust policy, in bytes.
     TrustPolicyBytes,
-    /// Maximum session time that a role can allow, in seconds. It must allow at least [`MIN_SESSION_SECONDS`].
+    /// Longest session that a role can allow, in seconds.
+    ///
+    /// It must allow at least [`MIN_SESSION_SECONDS`].
     SessionSeconds,
-    /// Access keys of a user or root.
+    /// Maximum number of access keys of a user or root.
     AccessKeys,
-    /// Robot tokens in an account.
+    /// Maximum number of robot tokens in an account. Personal tokens do not count.
     RobotTokens,
-    /// Robot tokens of a user or root.
+    /// Maximum number of robot tokens of a user, a team or root.
     RobotTokensOfOwner,
-    /// Bytes of a robot token's policy.
+    /// Maximum size of a robot token's policy, in bytes.
     TokenPolicyBytes,
-    /// Revoked authorization tokens that have not expired.
+    /// Maximum number of revoked authorization tokens that have not expired.
     RevokedTokens,
 }
 
-/// Lowest value for the maximum session time of a role: the shortest session that STS offers.
+/// Shortest session that a role can allow, in seconds. STS offers no shorter one.
 pub const MIN_SESSION_SECONDS: u32 = 900;
 
 impl Limit {

@@ -10,14 +10,18 @@ use proto::identity::{AccountId, NodeId};
 
 use crate::record::{Job, JobClass};
 
-/// Maximum concurrent transfers on one node, and as many runs of housekeeping.
+/// Maximum number of imports, exports and backfills that run at once on a node. As many jobs of housekeeping can run
+/// beside them.
 const MAX_RUNS_PER_NODE: usize = 4;
-/// Maximum concurrent scans on one node, and as many reactions to events. Higher than for other runs, because a short
-/// run spends most of its time waiting.
+/// Maximum number of scan jobs that run at once on a node. As many reactions to events can run beside them: webhooks,
+/// signing and replication.
+///
+/// Higher than for other runs, because a short run spends most of its time waiting.
 const MAX_SHORT_RUNS_PER_NODE: usize = 16;
 /// Maximum number of jobs from one waiting list that [`assign`] gives to one node.
 pub const MAX_JOBS_PER_NODE: usize = MAX_SHORT_RUNS_PER_NODE;
-/// Maximum concurrent runs of one account and one class on all nodes.
+/// Maximum number of jobs of one account that run at once on all nodes. Transfers, housekeeping, scans and reactions
+/// are counted separately.
 pub const MAX_RUNS_PER_ACCOUNT: usize = 32;
 
 /// How well a node can run jobs. The best is first.

@@ -15,7 +15,9 @@ use crate::key::{self, RepositoryId};
 use crate::record::{Change, EventRangeRecord, EventRecord, Job};
 use crate::view::{ReverseView, View, ViewMut};
 
-/// Number of events that are always kept. Each takes about 200 bytes.
+/// Number of the newest events that are always kept.
+///
+/// Each takes about 200 bytes.
 pub const RETAINED_EVENTS: u64 = 100_000;
 /// Maximum number of events, which is reached only if jobs still have to process them.
 const MAX_RETAINED_EVENTS: u64 = 10 * RETAINED_EVENTS;

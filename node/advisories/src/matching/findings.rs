@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use proto::finding::Finding;
 use proto::package::SkippedFile;
 
-/// Maximum number of findings in a report.
+/// Maximum number of findings in the report of an image.
 const MAX_FINDINGS: usize = 200_000;
 
 /// Approximate maximum size of a report's findings in bytes.

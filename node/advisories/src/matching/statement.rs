@@ -9,7 +9,7 @@ use serde_json::Value;
 
 pub use vex::{VexStatement, VexStatus};
 
-/// Maximum size of a document in bytes.
+/// Maximum size of a VEX document in bytes.
 const MAX_SIZE: usize = 16 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -16,8 +16,9 @@ use crate::names::PageQuery;
 use crate::{Control, Error, Result};
 
 const PAGE_SIZE: usize = 1000;
-/// Minimum length of a password in characters (NIST SP 800-63B §3.1.1.2 requires 15 if there is no second factor, and
-/// never less than 8).
+/// Minimum length of a password in characters.
+///
+/// NIST SP 800-63B §3.1.1.2 requires 15 if there is no second factor, and never less than 8.
 const MIN_PASSWORD_LENGTH: usize = 8;
 /// Maximum length of a password in bytes.
 const MAX_PASSWORD_LENGTH: usize = 1024;

@@ -23,7 +23,7 @@ use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey
 use super::temporary_credentials;
 use crate::Control;
 
-/// Maximum difference between a client's clock and this node's.
+/// Maximum difference between the clocks of an AWS client and a node.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
 const SIGNING_KEY_CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Control;
 
-/// Longest lifetime of a session (STS API, `GetSessionToken`).
+/// Maximum lifetime of temporary credentials from `GetSessionToken`, in seconds.
 pub(super) const MAX_SECONDS: u64 = 129_600;
 /// Prefix of the ids of temporary access keys. Ids of long-term keys begin with `AKIA`.
 const KEY_ID_PREFIX: &str = "ASIA";

@@ -8,7 +8,7 @@ use proto::identity::NodeId;
 use runtime::telemetry::audit_files::{Lines, LogFiles, Position};
 use serde::{Deserialize, Serialize};
 
-/// Time after the last call of its origin at which a copy is deleted.
+/// Time for which the copy of another node's audit log is kept. It counts from the last contact with that node.
 const RETENTION_MS: u64 = 90 * 24 * 3_600_000;
 const LABEL_FILE: &str = "copy.json";
 

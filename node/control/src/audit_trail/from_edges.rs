@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// Bytes of entries that an edge sends: in one call, and in a day.
 pub(super) const MAX_BATCH_BYTES: u64 = 64 << 10;
+/// Maximum size of the audit entries that an edge sends in a day, in bytes. Further ones wait at the edge.
 pub(super) const MAX_DAILY_BYTES: u64 = 4 << 20;
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 /// In characters. Names of repositories have up to 256, and reasons 512.

@@ -25,7 +25,8 @@ pub(crate) use overview::{due_retries, set_aside};
 pub(crate) use schedule::{Retry, has_longest_delay, is_waiting};
 
 const KIND: RegistryDocument = RegistryDocument::DeadLetter;
-/// Maximum number of letters of a job.
+/// Maximum number of failed items that a job keeps. Then it drops the oldest. If the cause may pass, an export or a
+/// webhook waits for room instead.
 const MAX_LETTERS: usize = 1000;
 const SCAN_PREFIX: &str = "scan/";
 

@@ -33,7 +33,9 @@ pub(crate) const GATE_TIMEOUT: Duration = Duration::from_secs(2);
 const BATCH_SIZE: usize = 200;
 /// If at most this many tags match `tag_prefix`, their images are read and sorted by push time for each page.
 const MAX_SORTED_TAGS: usize = 1000;
-/// Maximum number of images that can be sorted by size, because all of them are read for each page.
+/// Maximum number of images that can be sorted by size.
+///
+/// All of them are read for each page.
 const MAX_SORTED: usize = 10_000;
 
 #[boxed]

@@ -45,7 +45,7 @@ use proto::ecr::OperationName as Ecr;
 use proto::image_manifests::is_own_tag;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// Maximum number of days for which an image can be protected. Without a number, the protection has no end.
+/// Longest time for which an image can be protected, in days. Without `--days`, the protection has no end.
 const MAX_DAYS: u32 = 36_500;
 /// Maximum attempts to delete the source of a move. An attempt fails if its tags change meanwhile.
 const MAX_ATTEMPTS: usize = 5;

@@ -59,6 +59,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Setting for Import {
     const NOUN: &'static str = "import";
+    /// Maximum number of imports in a registry.
     const MAX_COUNT: usize = 50;
     const FIELDS: Fields = &[
         &[

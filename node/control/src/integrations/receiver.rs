@@ -32,6 +32,7 @@ use store::{RegistryError, Store, credential};
 use super::slack;
 use crate::job_run::error::JobError;
 
+/// Maximum time for the receiver of a webhook to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of bytes that are read of a response's body. The body is ignored.
 const MAX_RESPONSE_SIZE: usize = 64 << 10;

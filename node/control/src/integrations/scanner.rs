@@ -42,10 +42,11 @@ const SCANNER_ANNOTATION: &str = "vnd.shoal.scanner";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for a request with its whole response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum time that a third-party scanner may take for one image.
 const MAX_SCAN_TIME: Duration = Duration::from_secs(30 * 60);
 /// Shortest and longest time between two polls. The adapter can request a time in between.
 const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// Largest report, in bytes.
+/// Largest report of a third-party scanner, in bytes.
 const MAX_REPORT_SIZE: usize = 32 << 20;
 /// Largest response that is not a report, in bytes.
 const MAX_RESPONSE_SIZE: usize = 64 << 10;

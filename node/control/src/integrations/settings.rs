@@ -37,9 +37,11 @@ const MAX_HEADER_SIZE: usize = 8 << 10;
 /// Registry and name of an integration.
 type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
 
-/// Maximum number of integrations of one kind in a registry.
+/// Maximum number of webhooks in a registry. It can have as many exports, and as many scanners.
 const MAX_INTEGRATIONS: usize = 50;
-/// So that one lead cannot take all places.
+/// Maximum number of webhooks in the teams of one lead. Then this lead cannot add another.
+///
+/// So one lead cannot take all places.
 const MAX_WEBHOOKS_OF_LEAD: usize = 10;
 
 /// Fields of an [`ImageFilter`] in the member `selection`.

@@ -16,7 +16,7 @@ use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 
-/// Maximum number of images in one run. The next run continues.
+/// Maximum number of images in one run of a lifecycle policy. The next run continues.
 const MAX_IMAGES: usize = 10_000;
 
 /// Applies the policy to the images of `repository`, the oldest first.

@@ -27,7 +27,9 @@ text_document!(PatternPolicy, LifecyclePattern);
 
 impl Setting for PatternPolicy {
     const NOUN: &'static str = "lifecycle pattern";
-    /// All patterns of a registry are read whenever one of its repositories is created.
+    /// Maximum number of repository patterns with a lifecycle policy in a registry.
+    ///
+    /// All are read whenever one of its repositories is created.
     const MAX_COUNT: usize = 100;
     const FIELDS: Fields = JSON_FIELDS;
 

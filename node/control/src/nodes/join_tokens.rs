@@ -21,7 +21,7 @@ use crate::nodes::tls_names;
 use crate::random::random;
 use crate::{Control, Error, Result};
 
-/// Maximum lifetime of a token in seconds.
+/// Maximum lifetime of a join token, in seconds.
 const MAX_TTL: u64 = 7 * 24 * 3600;
 /// Maximum number of repository patterns for one edge.
 const MAX_REPOSITORIES: usize = 32;

@@ -35,7 +35,7 @@ use crate::names::parse_image_reference;
 use crate::{Control, Error, Result};
 use search::{Affected, Contents};
 
-/// Maximum number of events for one recall. More would push other events out of the log.
+/// Maximum number of affected images for which a recall records an event. More would push other events out of the log.
 const MAX_EVENTS: usize = 1000;
 
 impl Setting for Recall {

@@ -22,7 +22,7 @@ use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
 
-/// Maximum number of unique destinations of a registry.
+/// Maximum number of destinations to which a registry replicates.
 const MAX_DESTINATIONS: usize = 25;
 /// Maximum number of pending events that are searched for an image. If there are more, the image counts as pending.
 const MAX_PENDING_EVENTS: usize = 10_000;

@@ -16,7 +16,8 @@ use proto::platform::Platform;
 
 /// Number of repositories that are searched.
 const MAX_REPOSITORIES: usize = 4;
-/// Number of the newest manifests that are searched in each. A push can have several for each platform.
+/// Number of the newest manifests of a repository that are searched for the base of a delta. A push can have several
+/// for each platform.
 const MAX_MANIFESTS: usize = 500;
 /// Number of blobs of these whose files are looked for.
 const MAX_BLOBS: usize = 4096;

@@ -9,9 +9,9 @@ use macros::boxed;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Instant, timeout};
 
-/// Time in which a client must send [`MIN_BYTES_PER_PERIOD`]. Only time in which the server waits for bytes counts.
+/// Length of the period in which a client must send that minimum. Only time in which the node waits for bytes counts.
 const SPEED_CHECK_PERIOD: Duration = Duration::from_secs(10);
-/// Minimum number of bytes per [`SPEED_CHECK_PERIOD`]: 1 KiB per second.
+/// Minimum that a client must send in each period, in bytes. A slower request gets 408, and its upload can be resumed.
 const MIN_BYTES_PER_PERIOD: usize = 10 << 10;
 
 #[derive(Debug, thiserror::Error)]

@@ -36,13 +36,13 @@ use super::tls::ACME_PROTOCOL;
 use super::tracked::{RequestActivity, TrackedBody};
 use super::trusted_proxies::TrustedProxies;
 
-/// Maximum number of open connections. Further ones wait in the kernel's queue.
+/// Maximum number of open connections at a node. Further ones wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 16_384;
 /// Maximum time from accepting a connection to the end of its TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of headers of a request.
+/// Maximum number of headers of a request. A request with more gets 431.
 const MAX_HEADERS: usize = 128;
-/// Maximum size of a request's head, in bytes. Larger ones are answered with 431.
+/// Maximum size of the first line and all headers of a request, in bytes. A request with more gets 431.
 const MAX_HEAD_BYTES: usize = 32 << 10;
 /// Size of hyper's buffer for each connection and direction, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;

@@ -13,11 +13,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// Time without progress after which a response counts as stalled.
+/// Pause after which a download counts as stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// Number of stalled responses that may wait for their clients. Each holds up to about 1.5 MiB of memory.
+/// Maximum number of stalled downloads at a node. Beyond it, stalled downloads end early.
+///
+/// Each holds up to about 1.5 MiB of memory.
 const MAX_STALLED: usize = 128;
-/// Maximum time without progress. A deleted blob takes disk space until all its readers have ended.
+/// Longest pause of a client during a download. Then the download ends.
+///
+/// A deleted blob takes disk space until all its readers have ended.
 const MAX_STALL_TIME: Duration = Duration::from_secs(3600);
 
 /// Number of stalled responses on all connections.

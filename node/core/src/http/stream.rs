@@ -23,9 +23,10 @@ use tokio::time::{Instant, Sleep};
 use super::file_frames::FileFrames;
 use super::stalled::{StallTimer, StalledResponses};
 
-/// Maximum time from the first byte of a request to the end of its head.
+/// Maximum time for sending the headers of a request. It counts from the first byte. Then the node closes the
+/// connection.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time between two requests.
+/// Maximum time between two requests on a connection. Then the node closes it.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Bytes that the kernel may hold unsent (`TCP_NOTSENT_LOWAT`). This bounds the memory of a slow reader and makes its
 /// progress visible.

@@ -20,7 +20,7 @@ use store::error::Result;
 use super::cosign;
 use crate::scan::vex_documents;
 
-/// Maximum number of images in an index. An index with more does not pass.
+/// Maximum number of images in an index that a gate judges. An index with more does not pass.
 const MAX_IMAGES: usize = 100;
 /// Maximum number of manifests that an index and its nested indexes name. An index with more does not pass.
 const MAX_MANIFESTS: usize = 1000;

@@ -17,7 +17,7 @@ use store::stored_manifest::StoredManifest;
 use super::ScanError;
 use super::runnable::Runs;
 
-/// Maximum number of images in an index. Larger indexes are not scanned.
+/// Maximum number of images in an index that is scanned.
 const MAX_IMAGES: usize = 100;
 /// Maximum number of indexes whose tags are returned for an image.
 const MAX_INDEXES: usize = 8;

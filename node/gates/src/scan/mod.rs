@@ -50,11 +50,13 @@ use crate::scan::vex::statements;
 pub use vex::vex_documents;
 
 const REPORT_CAPACITY: NonZeroUsize = NonZeroUsize::new(64).unwrap();
-/// Largest layer that is read, in bytes.
+/// Largest layer of an image that is scanned, in bytes.
 const MAX_LAYER_SIZE: u64 = 10 << 30;
-/// Largest image that is read, in bytes.
+/// Largest image that is scanned, in bytes.
 const MAX_IMAGE_SIZE: u64 = 40 << 30;
-/// Maximum number of layers. Docker creates at most 127, but a manifest can name the same layer many times.
+/// Maximum number of layers of an image that is scanned.
+///
+/// Docker creates at most 127, but a manifest can name the same layer many times.
 const MAX_LAYERS: usize = 500;
 /// Maximum size of the package lists of all layers of an image, in bytes. Even large images need only 1 % of it.
 const MAX_INVENTORY_SIZE: usize = 128 << 20;

@@ -22,7 +22,7 @@ use crate::challenge::Challenge;
 use crate::pages::{Pages, read_json};
 use crate::remote::{EXPIRED_ACCESS_KEY, RegistryAction, RegistryClient, RemoteError, with_authorization};
 
-/// Maximum number of items in one list.
+/// Maximum number of repositories, or of other items in one list, at the source of an import.
 const MAX_ITEMS: usize = 200_000;
 const TOO_LONG: RemoteError = RemoteError::InvalidResponse("one of its lists has more than 200,000 items");
 const NO_CATALOG: RemoteError = RemoteError::Denied(

@@ -21,7 +21,9 @@ use crate::frame::{self, FIRST_REFUSAL};
 /// Version of the protocol.
 const VERSION: u32 = 1;
 
-/// Maximum size of a transferred blob, in bytes. Its piece list, the hashes of all its leaves, has 32 MiB.
+/// Maximum size of a blob that nodes can send each other, in bytes. The quota `layer-bytes` limits pushes.
+///
+/// The piece list of such a blob, the hashes of all its leaves, has 32 MiB.
 pub const MAX_BLOB_SIZE: u64 = 256 * 1024 * 1024 * 1024;
 
 /// Maximum number of leaves in one request: as many as the largest piece has.

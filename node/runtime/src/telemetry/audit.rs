@@ -36,7 +36,9 @@ const MIN_FILE_SIZE: u64 = 64 << 10;
 const MAX_LINE_SIZE: u64 = 64 << 10;
 /// Maximum length of a reason, in characters. Reasons quote the names of policy statements, which users choose.
 const MAX_REASON: usize = 512;
-/// Maximum size of the changes of an entry, in bytes. With JSON's escapes, they stay below [`MAX_LINE_SIZE`].
+/// Maximum size of the changes that one audit entry lists, in bytes.
+///
+/// With JSON's escapes, they stay below [`MAX_LINE_SIZE`].
 const MAX_CHANGES_SIZE: usize = 8 << 10;
 /// Maximum number of entries of one page.
 const PAGE_SIZE: usize = 1000;

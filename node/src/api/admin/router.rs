@@ -25,7 +25,7 @@ use super::problem::AdminResult;
 use super::request::AdminState;
 use super::{certificate_proof, harbor_scanner, health, leadership, routes, support, uploads};
 
-/// Maximum size of a request's document in bytes.
+/// Maximum size of a JSON request to the admin API, in bytes.
 const MAX_DOCUMENT_SIZE: usize = 64 << 10;
 
 /// Returns all routes. `/healthz`, `/readyz`, the proof of the certificate, the ways to sign in and the description of

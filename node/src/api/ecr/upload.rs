@@ -27,7 +27,7 @@ use super::request::EcrRequest;
 
 /// Recommended size of a part in bytes, as in Amazon ECR.
 const RECOMMENDED_PART_SIZE: u64 = 10 << 20;
-/// Minimum size of all parts except the last, in bytes.
+/// Minimum size of a layer's part in ECR's API, in bytes. The last part may be smaller.
 const MIN_PART_SIZE: u64 = 5 << 20;
 /// Maximum number of sessions whose short parts are remembered.
 const SHORT_PARTS_CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).unwrap();

@@ -10,7 +10,9 @@ use super::Outbox;
 use super::push::{PushRefusal, QueuedBlob, QueuedPush};
 use crate::error::OutboxError;
 
-/// Time for which a refused push is kept, in milliseconds of log time.
+/// Time for which an outbox keeps a push that the cluster has refused.
+///
+/// In milliseconds of log time.
 const REFUSED_RETENTION_MS: u64 = 7 * 24 * 3600 * 1000;
 /// Time for which a blob waits for a manifest that needs it.
 const UNNEEDED_BLOB_RETENTION: Duration = Duration::from_secs(24 * 3600);

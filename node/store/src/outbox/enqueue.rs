@@ -18,8 +18,11 @@ use super::push::{QueuedBlob, QueuedPush};
 use crate::error::OutboxError;
 use crate::{ManifestPut, ManifestRefusal};
 
-/// Maximum numbers of pushes and blobs. They apply besides the limit on bytes, because all records are kept in memory.
+/// Maximum number of pushes in the outbox of an edge. `--outbox` limits their size.
+///
+/// Numbers are limited too, because all records are kept in memory.
 const MAX_PUSHES: usize = 10_000;
+/// Maximum number of blobs in the outbox of an edge.
 const MAX_BLOBS: usize = 100_000;
 /// Maximum number of blobs that all manifests together name.
 const MAX_BLOB_REFERENCES: usize = 500_000;

@@ -13,8 +13,8 @@ use crate::key;
 use crate::record::{Entity, EntityHead, Owner, Redacted, RobotTokenRecord, UserRecord};
 use crate::view::{View, ViewMut};
 
-/// Time after a person's last sign-in for which their robot tokens and access keys work: 90 days. The provider does not
-/// report that a person has left.
+/// Time after a person's last single sign-on for which their password, tokens and access keys work. The provider does
+/// not report that a person has left.
 pub const CREDENTIALS_LAST_MS: u64 = 90 * 24 * 3600 * 1000;
 
 pub(super) fn create<V: ViewMut>(

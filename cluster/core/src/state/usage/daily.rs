@@ -10,7 +10,7 @@ use crate::key::{self, RepositoryId};
 use crate::record::{Traffic, UsageRecord};
 use crate::view::{View, ViewMut};
 
-/// Number of days for which usage is kept.
+/// Time for which usage is kept, in days.
 pub const RETENTION_DAYS: u32 = 400;
 
 pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -24,6 +24,7 @@ use crate::{Control, Error, Result};
 
 /// In characters. The audit log and events show no more of a name.
 const MAX_NAME_LENGTH: usize = 64;
+/// Maximum lifetime of a personal token, in days.
 const MAX_DAYS: u64 = 365;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 

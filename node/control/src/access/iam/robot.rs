@@ -20,7 +20,8 @@ use crate::random::random;
 
 pub(super) const LIST_ACTION: &str = "shoal:ListRobotTokens";
 pub(super) const REVOKE_ACTION: &str = "shoal:RevokeRobotToken";
-/// Maximum lifetime of an expiring token in seconds: ten years.
+/// Maximum lifetime of a robot token that expires, in seconds. Without `--ttl` or `--until`, it works until it is
+/// revoked.
 pub(super) const MAX_TTL: u64 = 10 * 366 * 24 * 3600;
 
 /// Returns the policy that limits a token: the one in the request, or one made from `grants`.

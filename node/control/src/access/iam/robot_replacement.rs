@@ -10,6 +10,7 @@ use proto::admin::iam::{ReplacedRobotToken, RobotGrant};
 use super::robot::{self, MAX_TTL};
 use super::{Error, IamRequest, IamResponse, Result, respond, robot_owner};
 
+/// Longest time for which the old login of a replaced robot still works, in days.
 const MAX_OVERLAP_DAYS: u64 = 90;
 
 /// The caller may revoke `old`. She gets the new password, so she must also be allowed to create such a token.

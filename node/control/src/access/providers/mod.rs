@@ -40,7 +40,9 @@ const UPDATE_ACTION: &str = "iam:UpdateOpenIDConnectProvider";
 
 impl Setting for StoredProvider {
     const NOUN: &'static str = "provider";
-    /// All providers of an account are read for each new token.
+    /// Maximum number of identity providers in an account.
+    ///
+    /// All are read for each new token.
     const MAX_COUNT: usize = 1000;
     const FIELDS: Fields = &[&[
         field("client-secret", "/client/secret").shown_as(Format::Secret),

@@ -15,6 +15,7 @@ use super::{keys, new_generation};
 use crate::{Control, Error, Result};
 
 const DEFAULT_SESSION_SECONDS: u64 = 12 * 3600;
+/// Time for which a provider's `--session` can keep a person signed in, in seconds.
 const SESSION_SECONDS: RangeInclusive<u64> = 900..=30 * 24 * 3600;
 /// Maximum number of audiences, and of scopes.
 const MAX_WORDS: usize = 20;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 const HOUR_MS: u64 = 3_600_000;
 pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
+/// Time for which the traffic of edges is kept, in days.
 const DAYS: u64 = 90;
 /// Further regions share one name, so that the number of metrics is bounded.
 const MAX_REGIONS: usize = 50;

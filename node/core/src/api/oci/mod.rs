@@ -54,7 +54,7 @@ pub use request::OciState;
 
 use super::observe::record_user;
 
-/// Longest request target (path and query), in bytes.
+/// Maximum length of the path and query of a request, in bytes. A longer one gets 414.
 const MAX_TARGET: usize = 8 << 10;
 
 /// Returns the routes below `/v2`, of the token endpoint and of downloads.

@@ -9,7 +9,9 @@ use proto::digest::Digest;
 use proto::name::{Reference, ReferenceError, RepositoryName};
 use proto::upload::UploadId;
 
-/// Maximum number of tags in one push (OCI distribution-spec, end-7b).
+/// Maximum number of tags in one push. A push with more gets 414.
+///
+/// OCI distribution-spec, end-7b.
 pub(super) const MAX_TAGS_PER_PUSH: usize = 256;
 /// Maximum number of source repositories in one mount.
 pub(super) const MAX_SOURCES: usize = 16;

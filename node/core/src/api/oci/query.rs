@@ -6,7 +6,7 @@ use super::error::{Code, OciError, OciResult};
 
 /// Number of entries on a page if the client does not request a page size.
 pub(super) const DEFAULT_PAGE_SIZE: usize = 1000;
-/// Maximum number of entries on a page.
+/// Maximum number of entries on a page of the OCI API. A client that asks for more gets a shorter page.
 pub(super) const MAX_PAGE_SIZE: usize = 10_000;
 
 pub(super) struct Query<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);

@@ -36,5 +36,7 @@ impl Default for ServeLimits {
     }
 }
 
-/// Lowest rate, in bytes a second, at which every running response still makes progress for the other side.
+/// Lowest value of `--site-rate`, `--region-rate` and `--wide-area-rate`, in bytes a second.
+///
+/// At this rate, every running response still makes progress for the other side.
 pub const MIN_RATE: u64 = 64 * 1024;

@@ -16,7 +16,9 @@ use proto::settings::{TagMutability, matches_wildcards};
 
 use super::{Change, PageRequest, parse, parse_optional, preview_of_edit, previewing};
 
-/// Maximum number of repositories that one form changes. Each needs a plan, and a browser does not wait long.
+/// Maximum number of repositories whose rules the web console changes at once.
+///
+/// Each needs a plan, and a browser does not wait long.
 const MAX_CHANGED: usize = 200;
 /// Maximum number of pages of 1000 repositories that one request reads.
 const MAX_PAGES: usize = 100;
