@@ -1,17 +1,25 @@
 //! Generates pages of `docs/reference` from the code. Each test fails if its page is out of date.
 
+#[path = "commands_test.rs"]
+mod commands;
 #[path = "comments_test.rs"]
 mod comments;
 #[path = "events_test.rs"]
 mod events;
+#[path = "help_text_test.rs"]
+mod help_text;
 #[path = "keeping_test.rs"]
 mod keeping;
+#[path = "limits_test.rs"]
+mod limits;
 #[path = "metrics_test.rs"]
 mod metrics;
 #[path = "permissions_test.rs"]
 mod permissions;
 #[path = "problems_test.rs"]
 mod problems;
+#[path = "settings_test.rs"]
+mod settings;
 
 use std::path::Path;
 use std::{env, fs};
