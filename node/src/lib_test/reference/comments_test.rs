@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::values::value;
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -78,32 +80,19 @@ fn with_values(text: &str, sources: &[(String, String)]) -> String {
     format!("{before}{}{}", constant(path, sources), with_values(after, sources))
 }
 
-/// Formats the constant `module::NAME`, which must be a product of numbers, or a `Duration` in seconds.
+/// Formats the constant `module::NAME`.
 fn constant(path: &str, sources: &[(String, String)]) -> String {
     let (module, name) = path.split_once("::").unwrap_or_else(|| panic!("{path} lacks its module"));
     let ends = [format!("/{module}.rs"), format!("/{module}/mod.rs")];
     let files = sources.iter().filter(|(file, _)| ends.iter().any(|end| file.ends_with(end)));
     let found = Vec::from_iter(files.filter_map(|(_, code)| code.split_once(&format!("const {name}: "))));
     let [(_, definition)] = found[..] else { panic!("{} constants are named {path}", found.len()) };
-    let (kind, value) = definition.split(';').next().unwrap().split_once(" = ").unwrap();
-    let factor = |factor: &str| match factor {
-        "DAY_MS" => 86_400_000,
-        _ => factor
-            .replace('_', "")
-            .parse::<u64>()
-            .unwrap_or_else(|_| panic!("{path} has the factor {factor}")),
+    let (kind, expression) = definition.split(';').next().unwrap().split_once(" = ").unwrap();
+    let unit = match name.rsplit('_').next() {
+        _ if kind == "Duration" => "time",
+        Some("MS") => "milliseconds",
+        Some("SECONDS") => "seconds",
+        _ => "count",
     };
-    let factors = value.trim_start_matches("Duration::from_secs(").trim_end_matches(')').split(" * ");
-    match factors.map(factor).product() {
-        ms if name.ends_with("_MS") => duration(ms / 1000),
-        seconds if name.ends_with("_SECONDS") || kind == "Duration" => duration(seconds),
-        number @ ..1000 => number.to_string(),
-        number => format!("{},{:03}", number / 1000, number % 1000),
-    }
-}
-
-fn duration(seconds: u64) -> String {
-    let units = [(86_400, "day"), (3600, "hour"), (60, "minute"), (1, "second")];
-    let (length, unit) = units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length)).unwrap();
-    format!("{} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
+    value(expression, unit)
 }

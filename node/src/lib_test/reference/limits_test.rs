@@ -2,11 +2,10 @@
 //!
 //! Most of these items are private, so their values and doc comments are read from their source files.
 
-use std::fs;
-use std::path::Path;
-
 use proto::settings::Quota;
 
+use super::comments::read;
+use super::values::{amount, value};
 use super::{assert_is_current, table};
 
 const INTRODUCTION: &str = "\
@@ -34,7 +33,7 @@ const UNIT_PHRASES: [&str; 6] =
 fn the_page_of_limits_is_current() {
     let quotas = table(["Quota", "Default", "Meaning", "Can be set for"], Quota::ALL.map(quota_row));
     let mut page = format!("{INTRODUCTION}\n{quotas}");
-    for section in source(LIST).split("\n## ").skip(1) {
+    for section in read(LIST).split("\n## ").skip(1) {
         let (heading, lines) = section.split_once('\n').unwrap();
         page +=
             &format!("\n## {heading}\n\n{}", table(["Limit", "Value", "Note"], lines.lines().map(limit_row)));
@@ -44,17 +43,12 @@ fn the_page_of_limits_is_current() {
 
 #[test]
 fn all_limits_of_accounts_are_listed() {
-    let (code, list) = (source(ACCOUNT_LIMITS), source(LIST));
+    let (code, list) = (read(ACCOUNT_LIMITS), read(LIST));
     let body = code.split_once("pub enum Limit {\n").unwrap().1.split_once("\n}").unwrap().0;
     for variant in body.lines().map(str::trim).filter(|line| !line.starts_with("//")) {
         let entry = format!("{ACCOUNT_LIMITS} {} ", variant.trim_end_matches(','));
         assert!(list.contains(&entry), "{LIST} lacks {entry}");
     }
-}
-
-fn source(file: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
 fn quota_row(quota: Quota) -> [String; 4] {
@@ -82,7 +76,7 @@ fn limit_row(line: &str) -> [String; 3] {
 
 /// Returns the first paragraph of the doc comment of a constant, a variant or a public field.
 fn description(file: &str, name: &str) -> String {
-    let code = source(file);
+    let code = read(file);
     let lines: Vec<&str> = code.lines().map(str::trim).collect();
     let declares = |line: &&str| {
         line.contains(&format!("const {name}:"))
@@ -103,7 +97,7 @@ fn description(file: &str, name: &str) -> String {
 
 /// Returns the code after `const NAME: Type =`, `Self::Variant =>` or `field:`. Only one line of the file may have it.
 fn expression(file: &str, name: &str) -> String {
-    let code = source(file);
+    let code = read(file);
     let mut found =
         code.lines().map(str::trim).filter_map(|line| match line.split_once(&format!("const {name}:")) {
             Some((_, rest)) => rest.split_once(" = ").map(|(_, expression)| expression),
@@ -115,55 +109,4 @@ fn expression(file: &str, name: &str) -> String {
         panic!("{file}: expected one value of {name}")
     };
     expression.trim_end_matches([';', ',']).to_owned()
-}
-
-/// Evaluates and formats an expression. The unit `time` stands for a `Duration`.
-fn value(expression: &str, unit: &str) -> String {
-    let argument = |function: &str| expression.strip_prefix(function)?.strip_suffix(')');
-    match (unit, argument("Duration::from_secs("), argument("Duration::from_millis(")) {
-        ("time", Some(seconds), _) => amount(evaluate(seconds), "seconds"),
-        ("time", _, Some(milliseconds)) => amount(evaluate(milliseconds), "milliseconds"),
-        _ => amount(evaluate(expression), unit),
-    }
-}
-
-/// Evaluates numbers with `*` and `<<`.
-fn evaluate(expression: &str) -> u64 {
-    if let Some((number, shift)) = expression.split_once(" << ") {
-        return evaluate(number) << evaluate(shift);
-    }
-    let factors = expression.split(" * ").map(|factor| factor.replace('_', "").parse::<u64>());
-    factors.product::<Result<u64, _>>().unwrap_or_else(|_| panic!("cannot evaluate {expression}"))
-}
-
-/// Formats a number exactly, in the largest unit that divides it.
-fn amount(number: u64, unit: &str) -> String {
-    let scaled = |units: &[(u64, &str)]| {
-        let (size, name) = units.iter().find(|(size, _)| number.is_multiple_of(*size)).unwrap();
-        let name = if number == *size { name.trim_end_matches('s') } else { name };
-        format!("{} {name}", with_commas(number / size))
-    };
-    match unit {
-        "count" => with_commas(number),
-        "characters" => scaled(&[(1, "characters")]),
-        "bytes" => scaled(&[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes")]),
-        "bytes/s" => amount(number, "bytes") + "/s",
-        "days" => scaled(&[(1, "days")]),
-        "seconds" => amount(number * 1000, "milliseconds"),
-        "milliseconds" => scaled(&[
-            (86_400_000, "days"),
-            (3_600_000, "hours"),
-            (60_000, "minutes"),
-            (1000, "seconds"),
-            (1, "ms"),
-        ]),
-        _ => panic!("{LIST}: the unit {unit} does not fit the value {number}"),
-    }
-}
-
-fn with_commas(number: u64) -> String {
-    match number / 1000 {
-        0 => number.to_string(),
-        thousands => format!("{},{:03}", with_commas(thousands), number % 1000),
-    }
 }

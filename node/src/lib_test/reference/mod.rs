@@ -20,6 +20,8 @@ mod permissions;
 mod problems;
 #[path = "settings_test.rs"]
 mod settings;
+#[path = "values_test.rs"]
+mod values;
 
 use std::path::Path;
 use std::{env, fs};
