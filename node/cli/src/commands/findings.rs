@@ -5,7 +5,7 @@ use proto::digest::Digest;
 use proto::finding::{Coverage, Finding, FixState, Report, Severity};
 
 use super::finding_filter::HiddenFindings;
-use crate::output::{columns, format_time, or_dash};
+use crate::output::{columns, count, format_time, or_dash};
 
 /// Maximum number of lines about parts of an image that were not compared with advisories.
 const MAX_GAPS: usize = 10;
@@ -141,7 +141,7 @@ fn scanned_packages(coverage: &Coverage) -> String {
     let Some(packages) = &coverage.packages else { return system };
     let kinds: Vec<String> = packages.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
     let kinds = if kinds.is_empty() { String::new() } else { format!(" ({})", kinds.join(", ")) };
-    format!("{} packages{kinds} of {system}", packages.values().sum::<u64>())
+    format!("{}{kinds} of {system}", count(packages.values().sum(), "package"))
 }
 
 /// Returns the advisories that were used, and the parts of the image that were not compared with any.

@@ -282,11 +282,11 @@ fn restore(
 /// Confirms that an image was restored.
 fn restored_text(restored: &Restored) -> String {
     let Restored { digest, tags, .. } = restored;
-    format!(
-        "{digest} is restored, with the tags {}\n{}",
-        join_or_dash(tags),
-        missing_platforms_text(restored)
-    )
+    let tags = match tags.is_empty() {
+        true => "without a tag".to_owned(),
+        false => format!("with the tags {}", join_or_dash(tags)),
+    };
+    format!("{digest} is restored, {tags}\n{}", missing_platforms_text(restored))
 }
 
 fn missing_platforms_text(restored: &Restored) -> String {

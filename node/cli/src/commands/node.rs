@@ -119,12 +119,17 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             confirmation.ask_if_terminal(&format!("Remove node {id} from the cluster for good?"))?;
             if drain {
                 let client = options.client()?.without_progress();
-                return Ok(render(options.output, &drain_and_remove(&client, &id, timeout)?, show));
+                return Ok(render(options.output, &drain_and_remove(&client, &id, timeout)?, removed_text));
             }
             let suffix = if force { "?force=true" } else { "" };
-            options.delete(&format!("{}{suffix}", node_path(&id)), show)
+            options.delete(&format!("{}{suffix}", node_path(&id)), removed_text)
         }
     }
+}
+
+/// The answer has the node's last record, whose state would suggest that it is still a member.
+fn removed_text(node: &Node) -> String {
+    format!("{} is removed\n", node.id)
 }
 
 impl NodeArgs {
