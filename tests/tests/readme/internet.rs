@@ -78,7 +78,7 @@ impl Internet {
         let configuration = format!(
             "daemon off; master_process off; user root; pid {place}/nginx.pid; error_log stderr; events {{}}
              http {{
-                 access_log off; server_names_hash_bucket_size 128; client_body_temp_path {place};
+                 access_log off; server_names_hash_bucket_size 128; client_body_temp_path {place}; client_max_body_size 0;
                  ssl_certificate {place}/server.crt; ssl_certificate_key {place}/server.key;
                  {servers}
              }}"

@@ -84,7 +84,8 @@ fn follow_guide(nodes: &mut [Machine], operator: &Machine, terminal: &mut Termin
 fn assert_prometheus_reads_all_nodes(operator: &Machine) {
     let settings = code_block(PAGE, "9. Monitor it", "yaml");
     operator.write("prometheus.yml", &format!("global: {{ scrape_interval: 2s }}\n{settings}"));
-    let _prometheus = operator.spawn(&mut operator.shell("exec prometheus"), "prometheus");
+    let mut prometheus = operator.shell("exec prometheus --config.file prometheus.yml");
+    let _prometheus = operator.spawn(&mut prometheus, "prometheus");
     let query = "promtool query instant http://127.0.0.1:9090 'count(shoal_raft_last_log_index)'";
     operator.wait_for_output(query, "=> 3 ");
 }
