@@ -164,8 +164,8 @@ fn password(
     let Connection { urls, user, .. } = connection;
     if user == "AWS" || user.starts_with("robot$") {
         return Err(ClientError::refused(
-            "robot and AWS tokens cannot be saved: log in as a user with a password. For `shoal scan show` and \
-             `shoal gate check`, put a robot token into SHOAL_USER and SHOAL_PASSWORD",
+            "robot and AWS tokens cannot be saved: log in as a user with a password. For `shoal scan show`, \
+             `shoal gate check` and `shoal prefetch wait`, put a robot token into SHOAL_USER and SHOAL_PASSWORD",
         ));
     }
     Ok(Password(match (file, given) {
