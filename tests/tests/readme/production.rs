@@ -15,7 +15,7 @@ use crate::readme::markdown::shell_blocks;
 use crate::readme::terminal::Terminal;
 use crate::readme::user::COMMAND_TIMEOUT;
 
-const PAGE: &str = "docs/guides/production.md";
+const GUIDE: &str = "docs/guides/production.md";
 /// The three nodes, then the operator's machine.
 const ADDRESSES: [&str; 4] = ["11.0.0.11", "11.0.0.12", "11.0.0.13", "11.0.0.20"];
 const BALANCER: &str = "11.0.0.100";
@@ -60,7 +60,7 @@ fn start_nodes(nodes: &mut [Machine], commands: &str, cluster_key: &str) {
 }
 
 fn follow_guide(nodes: &mut [Machine], operator: &Machine, terminal: &mut Terminal) {
-    let page = fs::read_to_string(workspace().join(PAGE)).expect("the guide");
+    let page = fs::read_to_string(workspace().join(GUIDE)).expect("the guide");
     let mut journal = String::new();
     for block in shell_blocks(&page).iter().filter(|block| block.section != "1. Build the package") {
         let printed = |name: &str| journal.split_once(name)?.1.lines().next();
@@ -82,7 +82,7 @@ fn follow_guide(nodes: &mut [Machine], operator: &Machine, terminal: &mut Termin
 
 /// Runs Prometheus with the guide's settings, until it has read all nodes by their names.
 fn assert_prometheus_reads_all_nodes(operator: &Machine) {
-    let settings = code_block(PAGE, "9. Monitor it", "yaml");
+    let settings = code_block(GUIDE, "9. Monitor it", "yaml");
     operator.write("prometheus.yml", &format!("global: {{ scrape_interval: 2s }}\n{settings}"));
     let mut prometheus = operator.shell("exec prometheus --config.file prometheus.yml");
     let _prometheus = operator.spawn(&mut prometheus, "prometheus");
