@@ -15,6 +15,8 @@ const MISSING_TTL: Duration = Duration::from_secs(30);
 const FORWARDED_TTL: Duration = Duration::from_secs(60);
 /// Maximum time for which upstream is not asked again after it has moved a tag to a recalled image.
 const RECALLED_TTL: Duration = Duration::from_secs(600);
+/// A node sets its clock to the time of the last log entry, which is a moment old. So the clock steps back a little.
+const MAX_STEP_BACK_MS: u64 = 10_000;
 
 /// Result of an earlier read. It has its time instead of an expiry, so a changed time to live applies at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +41,8 @@ pub enum Outcome {
 impl Answer {
     /// `None`: the cluster's time was set back.
     pub fn age(&self, now_ms: u64) -> Option<Duration> {
-        now_ms.checked_sub(self.at_ms).map(Duration::from_millis)
+        let is_set_back = self.at_ms.saturating_sub(now_ms) > MAX_STEP_BACK_MS;
+        (!is_set_back).then(|| Duration::from_millis(now_ms.saturating_sub(self.at_ms)))
     }
 
     pub fn is_valid(&self, tag_ttl: Duration, now_ms: u64) -> bool {

@@ -74,11 +74,15 @@ fn answers_of_another_node_and_about_missing_images_end_sooner() {
         [(Outcome::Missing, 30), (Outcome::Forwarded(layer(1)), 60), (Outcome::Keeps(layer(1)), 600)]
     {
         let is_valid = |now_ms| Answer { at_ms: 1000, outcome }.is_valid(day, now_ms);
-        assert_eq!(
-            [999, 1000, seconds * 1000 + 999, seconds * 1000 + 1000].map(is_valid),
-            [false, true, true, false]
-        );
+        assert_eq!([1000, seconds * 1000 + 999, seconds * 1000 + 1000].map(is_valid), [true, true, false]);
     }
+}
+
+#[test]
+fn an_answer_outlasts_a_small_step_back_of_the_clock_but_no_repair_of_the_time() {
+    let answer = Answer { at_ms: 600_000, outcome: Outcome::Missing };
+    let is_valid = |now_ms| answer.is_valid(Duration::from_secs(60), now_ms);
+    assert_eq!([598_000, 300_000].map(is_valid), [true, false]);
 }
 
 #[test]
