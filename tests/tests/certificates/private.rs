@@ -42,10 +42,10 @@ fn all_nodes_have_their_own_key_from_one_authority_and_start_without_a_quorum() 
     let fingerprint = shown[0]["authority"]["fingerprint"].as_str().expect("a fingerprint");
     for (place, shown) in shown.iter().enumerate() {
         let names = shown["certificate"]["names"].as_array().expect("names");
-        assert!(
-            names.contains(&json!("registry.test")) && !names.contains(&json!(address((place + 1) % 3))),
-            "{shown}"
-        );
+        assert!(names.contains(&json!("registry.test")), "{shown}");
+        // The first three addresses are in `--peers`.
+        let named = [0, 1, 2, 3].map(|place| names.contains(&json!(address(place))));
+        assert_eq!(named, [true, true, true, false], "{shown}");
         nodes.wait_for_log(
             place,
             &format!("shoal trust https://{} --fingerprint {fingerprint}\n", host(place)),
