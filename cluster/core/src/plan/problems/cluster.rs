@@ -36,9 +36,10 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
             since_ms: None,
             summary: "this edge is cut off: it reaches no majority of the voters".to_owned(),
             effect: "It serves the images that its site has. Pulls by tag need `--stale-tags`, and pushes an outbox.".to_owned(),
-            remedy: "Check the link of this site. If the full nodes show another cluster id than this edge, they were \
-                     restored or recovered: if this edge has an outbox, pull the images of `shoal edge outbox list` \
-                     before --max-policy-age ends all logins. Then empty its data directory, and let it join again. \
+            remedy: "Check the link of this site: the edge connects again by itself. If the full nodes show another cluster \
+                     id than this edge, they were restored or recovered. Only in that case, empty the edge's data \
+                     directory and let it join again. If it has an outbox, first pull the images of \
+                     `shoal edge outbox list`, before --max-policy-age ends all logins. \
                      Check the cluster and its id:"
                 .to_owned(),
             command: "shoal status".to_owned(),
