@@ -10,7 +10,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "After 10 minutes its copies are made elsewhere. `shoal status` at another node tells what may still fail."
+          description: "Start the node. `shoal status` at another node says whether the cluster survives a further failure."
 
       - alert: ShoalNotReady
         expr: shoal_ready == 0
