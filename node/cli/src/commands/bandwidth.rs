@@ -53,8 +53,8 @@ fn table(status: &BandwidthStatus) -> String {
         };
         rows.extend([
             ("deltas", format!("{mode}; now for {links}")),
-            ("received", saved(savings.received)),
-            ("sent", saved(savings.sent)),
+            ("deltas received", saved(savings.received)),
+            ("deltas sent", saved(savings.sent)),
         ]);
     }
     rows.extend(status.warnings.iter().map(|warning| ("WARNING", warning.clone())));
@@ -91,12 +91,12 @@ mod tests {
             warnings: Vec::new(),
         });
         for line in [
-            "left            2 B",
-            "allowed now     only transfers for waiting clients and running pushes",
-            "resets          1970-01-01T00:00:01Z",
-            "received        3 B in place of 90 B since the start",
-            "sent            none",
-            "deltas          auto; now for no link",
+            "left             2 B",
+            "allowed now      only transfers for waiting clients and running pushes",
+            "resets           1970-01-01T00:00:01Z",
+            "deltas received  3 B in place of 90 B since the start",
+            "deltas sent      none",
+            "deltas           auto; now for no link",
         ] {
             assert!(shown.lines().any(|found| found == line), "{shown}");
         }

@@ -35,7 +35,8 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
             subject: None,
             since_ms: None,
             summary: "this edge is cut off: it reaches no majority of the voters".to_owned(),
-            effect: "It serves the images that its site has. Pulls by tag need `--stale-tags`, and pushes an outbox.".to_owned(),
+            effect: "It serves the images that its site has. With `--stale-tags` it also answers pulls by tag, \
+                     and with an outbox it accepts pushes.".to_owned(),
             remedy: "Check the link of this site: the edge connects again by itself. If the full nodes show another cluster \
                      id than this edge, they were restored or recovered. Only in that case, empty the edge's data \
                      directory and let it join again. If it has an outbox, first pull the images of \

@@ -13,7 +13,8 @@ use crate::text_file::read_json;
 /// Rules for old images, given by flags or by a policy document.
 #[derive(Debug, Default, clap::Args)]
 pub struct RuleArgs {
-    /// Keep this many images, the newest by push time, in caches by last use, and delete the others
+    /// Keep this many tagged images, the newest by push time, in caches by last use, and delete the others. Used
+    /// alone, do the same with untagged images
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
     /// Delete images that have had no tag for this time, such as 7d
