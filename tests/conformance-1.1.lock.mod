@@ -1,7 +1,7 @@
 // The older OCI conformance suite: see the head of install. Made by `go get -t`, not by hand.
 module shoal/conformance
 
-go 1.21
+go 1.27
 
 require (
 	github.com/asaskevich/govalidator v0.0.0-20230301143203-a9d515a09cc2 // indirect

@@ -1,6 +1,6 @@
 module peer
 
-go 1.21
+go 1.27
 
 require (
 	github.com/c2h5oh/datasize v0.0.0-20171227191756-4eba002a5eae

@@ -1,6 +1,6 @@
 module inventory
 
-go 1.25.5
+go 1.27
 
 require (
 	github.com/aquasecurity/trivy v0.69.0
