@@ -45,7 +45,7 @@ FROM node AS release
 COPY shoal /usr/local/bin/
 COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/shoal/
 
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends jq
 WORKDIR /shoal
 COPY . .

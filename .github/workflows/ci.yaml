@@ -11,28 +11,29 @@ permissions:
   contents: read
 
 env:
-  RUST_VERSION: "1.95"
+  RUST_VERSION: "1.100"
 
 jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: debian:12
+      # Debian 12.
+      image: python:3.15-bookworm
       # The tests mount loop devices, make network namespaces, and start docker. `--init` reaps their daemons.
       options: --privileged --init --volume /dev:/dev
     steps:
       - name: Install the compilers
         run: |
           apt-get update
-          apt-get install --yes --no-install-recommends build-essential bzip2 ca-certificates curl git python3 zstd
+          apt-get install --yes --no-install-recommends build-essential bzip2 ca-certificates curl git zstd
           curl --fail --silent --show-error https://sh.rustup.rs | sh -s -- -y --default-toolchain "$RUST_VERSION"
           echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

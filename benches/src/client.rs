@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::LoadError;
@@ -68,7 +68,7 @@ impl Target {
         let name = ServerName::try_from(host).map_err(|_| LoadError::BadAddress(url.into()))?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(trusted).map_err(|_| bad())?).map_err(|_| bad())?;
-        let mut config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        let mut config = ClientConfig::builder_with_provider(trust::provider())
             .with_safe_default_protocol_versions()
             .map_err(|_| bad())?
             .with_root_certificates(roots)

@@ -7,8 +7,6 @@ mod reference;
 #[path = "lib_test/texts_test.rs"]
 mod texts;
 
-use clap::CommandFactory as _;
-
 use super::*;
 
 /// Commands of the first release, each with its flags after a colon.

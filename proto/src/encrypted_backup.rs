@@ -160,7 +160,7 @@ impl Encryptor {
     /// Takes the next bytes of the backup file. Returns the encrypted bytes that are complete.
     pub fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.pending.extend_from_slice(bytes);
-        for content in self.pending.chunks_exact_mut(CHUNK_SIZE) {
+        for content in self.pending.as_chunks_mut::<CHUNK_SIZE>().0 {
             self.cipher.encrypt(content, &mut self.output);
         }
         self.pending.drain(..self.pending.len() / CHUNK_SIZE * CHUNK_SIZE);
@@ -201,7 +201,7 @@ impl Decryptor {
         const STORED_SIZE: usize = CHUNK_SIZE + TAG_SIZE;
         self.pending.extend_from_slice(bytes);
         let mut output = Vec::with_capacity(self.pending.len());
-        for chunk in self.pending.chunks_exact_mut(STORED_SIZE) {
+        for chunk in self.pending.as_chunks_mut::<STORED_SIZE>().0 {
             output.extend_from_slice(take_keys(self.cipher.decrypt(chunk)?, &mut self.keys)?);
         }
         self.pending.drain(..self.pending.len() / STORED_SIZE * STORED_SIZE);

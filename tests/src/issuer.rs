@@ -128,7 +128,7 @@ impl Issuer {
         let certificate =
             CertificateDer::from_pem_file(certificates.path().join(tls::CERTIFICATE)).expect("a certificate");
         let key = PrivateKeyDer::from_pem_file(certificates.path().join(tls::KEY)).expect("a key");
-        let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ServerConfig::builder_with_provider(trust::provider());
         let builder = builder.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
         let config = Arc::new(builder.with_single_cert(vec![certificate], key).expect("a configuration"));
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");

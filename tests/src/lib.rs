@@ -1,7 +1,6 @@
 //! Helpers that start Shoal as a process, send requests to it, and disturb it.
 //!
 //! Only the tests in `tests/` use this crate. Functions therefore panic when a step fails, which fails the test.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 pub mod advice;
 pub mod amazon;

@@ -245,7 +245,6 @@ impl Server {
 }
 
 impl Drop for Server {
-    #[expect(clippy::print_stderr, reason = "the log belongs to the output of a failing test")]
     fn drop(&mut self) {
         self.daemon.kill();
         if std::thread::panicking() {

@@ -1,6 +1,5 @@
 //! The suites that `cargo test` runs. Most of their tests use one node, and need only `shoal` and `openssl`. Those
 //! that need more are ignored, and `tests/run` runs them.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod architecture;
 mod commands;

@@ -1,5 +1,4 @@
 //! The suites that only `tests/run` runs, because they take minutes, or need root or the programs of `tests/install`.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod certificates;
 mod clients;

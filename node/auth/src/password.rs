@@ -10,8 +10,7 @@ use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
-use argon2::{Algorithm, Argon2, Params, Version};
+use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
 use lru::LruCache;
 use macros::boxed;
 use parking_lot::Mutex;
@@ -44,8 +43,7 @@ const UNKNOWN_USER_HASH: &str =
 pub fn hash(password: &Secret) -> Result<String, argon2::password_hash::Error> {
     let mut salt = [0; 16];
     getrandom::fill(&mut salt).map_err(|_| argon2::password_hash::Error::Crypto)?;
-    let salt = SaltString::encode_b64(&salt)?;
-    Ok(argon2()?.hash_password(password.expose().as_bytes(), &salt)?.to_string())
+    Ok(argon2()?.hash_password_with_salt(password.expose().as_bytes(), &salt)?.to_string())
 }
 
 fn argon2() -> Result<Argon2<'static>, argon2::password_hash::Error> {

@@ -3,7 +3,7 @@
 //! The user name is `robot$` and the token's id in 32 hexadecimal digits. The password is the token's secret: 32 bytes
 //! in URL-safe base64 without padding. No name of a user contains `$`, so the two cannot be confused.
 
-use argon2::password_hash::Output;
+use argon2::password_hash::phc::Output;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster_core::access::Caller;

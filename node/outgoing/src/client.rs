@@ -152,7 +152,7 @@ impl Client {
         pinned: Option<(String, IpAddr)>,
     ) -> Result<Self, OutgoingError> {
         // An error means that another provider is already installed, which works as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = Arc::unwrap_or_clone(trust::provider()).install_default();
         let proxies = Proxies::from_environment()?;
         let verifier = trust::verifier(Trusted::SystemAnd(certificates));
         let mut tls = verifier.and_then(trust::client_config).ok_or(OutgoingError::NoCertificate)?;

@@ -38,6 +38,11 @@ pub fn client_config(verifier: Arc<dyn ServerCertVerifier>) -> Option<ClientConf
     Some(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
+/// Returns the cryptography of all TLS connections but those between nodes.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange; a change needs new figures for handshakes"
+)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -154,7 +154,6 @@ impl Nodes {
 }
 
 impl Drop for Nodes {
-    #[expect(clippy::print_stderr, reason = "the logs belong to the output of a failing test")]
     fn drop(&mut self) {
         for (place, daemon) in self.running.iter().enumerate().filter(|_| std::thread::panicking()) {
             eprintln!("--- node {place}\n{}", daemon.as_ref().map(Daemon::tail).unwrap_or_default());

@@ -46,7 +46,6 @@ impl ClusterLoad {
 }
 
 /// Runs a `shoal` command that must succeed, and prints its output.
-#[expect(clippy::print_stdout, reason = "what operators see belongs to the output")]
 fn show(node: &Server, arguments: &[&str]) -> String {
     let answer = run_shoal(node, arguments);
     let said = String::from_utf8_lossy(&answer.stdout).into_owned();

@@ -49,7 +49,6 @@ pub(crate) fn assert_passes(sandbox: &Sandbox, repository: &str) {
 }
 
 /// Runs the whole suite. Returns the tests that did not pass, except the disabled ones.
-#[expect(clippy::expect_used, reason = "a suite that did not run fails the test")]
 fn not_passed(sandbox: &Sandbox, repository: &str) -> Vec<(String, String)> {
     let folder = sandbox.path("results");
     let finished =

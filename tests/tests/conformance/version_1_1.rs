@@ -42,13 +42,11 @@ fn suite(sandbox: &Sandbox, repository: &str) -> Command {
     command
 }
 
-#[expect(clippy::expect_used, reason = "a suite that did not run fails the test")]
 fn run(sandbox: &Sandbox, repository: &str) -> CommandResult {
     run_command(&mut suite(sandbox, repository), b"", SUITE_TIMEOUT).expect("the suite ends")
 }
 
 /// Reads the name and status of each test from the report.
-#[expect(clippy::expect_used, reason = "a suite that did not run fails the test")]
 fn results(sandbox: &Sandbox) -> Vec<(String, String)> {
     let report = fs::read_to_string(sandbox.path("work/junit.xml")).expect("a report");
     let checks = report.split("<testcase name=\"[It] ").skip(1).map(|rest| {

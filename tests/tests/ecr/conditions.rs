@@ -8,7 +8,6 @@ use tests::signing_client::{SigningClient, error_type};
 use tests::{Server, ServerOptions};
 
 /// Returns the first JSON block in the section "Policies" of the manual.
-#[expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 fn documented_policy() -> String {
     let page = std::fs::read_to_string(workspace().join("docs/reference/policies.md")).expect("the page");
     let section = page.split_once("\n## Policies\n").expect("the section").1;

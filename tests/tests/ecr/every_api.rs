@@ -1,7 +1,5 @@
 //! Tests that an operation has the same effect through every API that offers it.
 
-#![expect(clippy::expect_used, reason = "a response that cannot be read fails the test")]
-
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};

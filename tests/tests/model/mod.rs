@@ -14,7 +14,6 @@
 //! - `SHOAL_MODEL_WAIT_SECONDS=10`: longest wait for what must happen in the end, by default 60.
 //! - `SHOAL_MODEL_BUCKET=1`, or `0`: whether the blobs are in a bucket. By default, they are while days pass.
 //! - `SHOAL_MODEL_TRACE=1`: print each step with its outcome and its duration.
-#![allow(clippy::print_stderr, reason = "the progress is for the person who runs many seeds")]
 
 mod advisory;
 mod api;

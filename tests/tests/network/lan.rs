@@ -232,7 +232,6 @@ impl Machine {
 }
 
 impl Drop for Machine {
-    #[expect(clippy::print_stderr, reason = "the log belongs to the output of a failing test")]
     fn drop(&mut self) {
         if let Some(docker) = &mut self.docker {
             // A killed daemon would leave its containerd running.

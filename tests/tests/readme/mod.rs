@@ -5,8 +5,6 @@
 //! Debian's package lists by the installed packages, and Docker Hub and osv.dev by servers on this machine.
 //! A block passes if each of its lines ends with exit code 0.
 
-#![expect(clippy::print_stdout, reason = "cargo shows the time of each block if the test fails")]
-
 mod docker;
 mod internet;
 mod markdown;

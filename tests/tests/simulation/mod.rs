@@ -14,7 +14,6 @@
 //! - `SHOAL_SIM_SEED=123`: run only this seed.
 //! - `SHOAL_SIM_TRACE=1`: print all events.
 #![allow(unexpected_cfgs, reason = "`tests/simulate` sets tokio_unstable")]
-#![allow(clippy::print_stderr, reason = "the results are for the person who runs the simulation")]
 
 mod bucket;
 mod client;

@@ -154,10 +154,10 @@ fn another_node_repeats_an_update_whose_node_and_leader_have_stopped() {
     let records =
         |node: &Server| shoal_json(node, &["vulndb", "status"])["current"]["records"]["PyPI"].clone();
     // Each node stops once, so both the leader and the node with the run change.
-    for place in 0..3 {
-        cluster.nodes[place].stop();
-        cluster.nodes[place].restart();
-        assert_eq!(records(&cluster.nodes[place]), 1);
+    for node in &mut cluster.nodes {
+        node.stop();
+        node.restart();
+        assert_eq!(records(node), 1);
     }
     feeds.set_fault(KEV, None);
     // A run whose end was not recorded is repeated after its lease.

@@ -136,7 +136,7 @@ pub fn blob_in_bucket(key: &[u8], value: &[u8]) -> Option<Digest> {
 
 /// Returns how many copies of the bucket's blobs the disks keep, if this is the bucket's record.
 pub fn disk_copies(key: &[u8], value: &[u8]) -> Option<u32> {
-    Some(crate::record::BucketRecord::decode(Some(value).filter(|_| key == key::BUCKET)?).ok()?.disk_copies)
+    Some(crate::record::BucketRecord::decode((key == key::BUCKET).then_some(value)?).ok()?.disk_copies)
 }
 
 /// Returns the digest of the blob whose record has this key, or `None` for other keys.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use cluster_core::view::{ReverseView, View, Visit, VisitKey};
+use redb::ReadableTable;
 
 use super::super::error::StorageError;
 use super::checksum::remove_checksum;
@@ -38,14 +39,14 @@ impl FileView {
         &self,
         from: &[u8],
         to: &[u8],
-    ) -> Result<impl DoubleEndedIterator<Item = StoredPair>, StorageError> {
-        let range = (from < to).then(|| self.table.range::<&[u8]>(from..to)).transpose();
+    ) -> Result<impl DoubleEndedIterator<Item = StoredPair<'_>>, StorageError> {
+        let range = (from < to).then(|| self.table.range(from..to)).transpose();
         Ok(range.map_err(|error| engine_error(self.path(), error.into()))?.into_iter().flatten())
     }
 
-    fn visit(
+    fn visit<'a>(
         &self,
-        pairs: impl Iterator<Item = StoredPair>,
+        pairs: impl Iterator<Item = StoredPair<'a>>,
         visit: &mut Visit<'_>,
     ) -> Result<(), StorageError> {
         for pair in pairs {
@@ -59,8 +60,8 @@ impl FileView {
     }
 }
 
-type StoredBytes = redb::AccessGuard<'static, &'static [u8]>;
-type StoredPair = Result<(StoredBytes, StoredBytes), redb::StorageError>;
+type StoredBytes<'a> = redb::AccessGuard<'a, &'static [u8]>;
+type StoredPair<'a> = Result<(StoredBytes<'a>, StoredBytes<'a>), redb::StorageError>;
 
 impl View for FileView {
     type Error = StorageError;

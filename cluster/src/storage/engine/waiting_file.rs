@@ -6,7 +6,6 @@
 
 use std::cell::Cell;
 use std::fs::File;
-use std::io;
 use std::ops::Bound;
 use std::path::Path;
 
@@ -37,70 +36,70 @@ impl WaitingFile {
     /// Opens an existing file.
     pub(super) fn open(path: &Path, space: DiskSpace) -> Result<Self, redb::Error> {
         let file = File::options().read(true).write(true).open(path)?;
-        Ok(Self { file: FileBackend::new(file)?, space })
+        Ok(Self { file: FileBackend::new(file), space })
     }
 
-    fn write_or_wait(&self, mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
-        if MAY_WAIT.get() { self.space.retry_while_full(write) } else { write() }
+    fn write_or_wait(&self, mut write: impl FnMut() -> BackendResult<()>) -> BackendResult<()> {
+        if MAY_WAIT.get() { Ok(self.space.retry_while_full(|| Ok(write()?))?) } else { write() }
     }
 }
 
-type LockResult<T> = Result<T, BackendError>;
+type BackendResult<T> = Result<T, BackendError>;
 
 impl StorageBackend for WaitingFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> BackendResult<u64> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> BackendResult<()> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> BackendResult<()> {
         self.write_or_wait(|| self.file.set_len(len))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> BackendResult<()> {
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> BackendResult<()> {
         self.write_or_wait(|| self.file.write(offset, data))
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> BackendResult<()> {
         self.file.close()
     }
 
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> LockResult<bool> {
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> BackendResult<bool> {
         self.file.try_lock_range(start, end)
     }
 
-    fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> LockResult<bool> {
+    fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> BackendResult<bool> {
         self.file.try_lock_shared_range(start, end)
     }
 
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> LockResult<()> {
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> BackendResult<()> {
         self.file.lock_range(start, end)
     }
 
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> LockResult<()> {
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> BackendResult<()> {
         self.file.lock_shared_range(start, end)
     }
 
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> LockResult<()> {
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> BackendResult<()> {
         self.file.unlock_range(start, end)
     }
 
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> LockResult<bool> {
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> BackendResult<bool> {
         self.file.query_lock_range(start, end)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::thread;
     use std::time::{Duration, Instant};
+    use std::{io, thread};
 
     use super::*;
 
@@ -110,7 +109,7 @@ mod tests {
         let device = Path::new("/dev/full");
         let space = DiskSpace::new(Path::new("/dev"));
         let file = WaitingFile::open(device, space.clone()).unwrap();
-        let write = || file.write(0, b"page").map_err(|error| error.kind());
+        let write = || file.write(0, b"page").map_err(|error| io::Error::from(error).kind());
         assert_eq!(write(), Err(io::ErrorKind::StorageFull));
         thread::scope(|scope| {
             let change = scope.spawn(|| wait_while_full(write));

@@ -84,8 +84,8 @@ impl NodeCertificate {
 
     /// Returns the fingerprint of the self-signed certificate, while the node has no real one.
     pub fn temporary_fingerprint(&self) -> Option<String> {
-        Some(inspect(self.served.chain().first()?)?.fingerprint)
-            .filter(|_| !self.has_certificate.load(Relaxed))
+        let fingerprint = inspect(self.served.chain().first()?)?.fingerprint;
+        (!self.has_certificate.load(Relaxed)).then_some(fingerprint)
     }
 
     /// Returns the fingerprint of the last certificate in the served chain.

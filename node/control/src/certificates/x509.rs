@@ -8,7 +8,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
 };
-use rustls::crypto::ring::{default_provider, sign};
+use rustls::crypto::ring::sign;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -90,7 +90,7 @@ pub(super) fn signing_request(names: &TlsNames, key: &KeyPair) -> Result<Vec<u8>
 /// Reads a key and a certificate chain from one text, and checks that they belong together.
 pub(super) fn parse(pem: &str) -> Result<CertifiedKey> {
     let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
-    Ok(CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(pem.as_bytes())?, &default_provider())?)
+    Ok(CertifiedKey::from_der(chain, PrivateKeyDer::from_pem_slice(pem.as_bytes())?, &trust::provider())?)
 }
 
 /// Describes the first certificate in `pem`.

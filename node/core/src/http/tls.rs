@@ -154,7 +154,7 @@ impl Certificate {
     /// Returns the server configuration: TLS 1.2 and 1.3, HTTP/2 and HTTP/1.1 by ALPN, no early data.
     pub fn server_config(self: &Arc<Self>) -> Result<rustls::ServerConfig, rustls::Error> {
         // Chosen explicitly: the peer crate brings in a second provider, so rustls has no default one.
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = trust::provider();
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
@@ -196,6 +196,9 @@ fn load_certified_key(cert: &Path, key: &Path) -> Result<CertifiedKey, TlsError>
     }
     let secret = read(key).and_then(|text| PrivateKeyDer::from_pem_slice(text.as_bytes()));
     let secret = secret.map_err(wrong(key, "a private key (PEM)"))?;
-    CertifiedKey::from_der(chain, secret, &rustls::crypto::ring::default_provider())
-        .map_err(|source| TlsError::Mismatch { cert: cert.to_owned(), key: key.to_owned(), source })
+    CertifiedKey::from_der(chain, secret, &trust::provider()).map_err(|source| TlsError::Mismatch {
+        cert: cert.to_owned(),
+        key: key.to_owned(),
+        source,
+    })
 }

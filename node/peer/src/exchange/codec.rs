@@ -291,12 +291,12 @@ fn parse_request(request: wire::Request) -> Option<AnyRequest> {
     let part = match request.what? {
         wire::request::What::List(_) => PieceRequest::List,
         wire::request::What::Have(_) => PieceRequest::Status,
-        wire::request::What::Whole(_) => Some(PieceRequest::Whole).filter(|_| blob.size < SMALL_BLOB_SIZE)?,
+        wire::request::What::Whole(_) => (blob.size < SMALL_BLOB_SIZE).then_some(PieceRequest::Whole)?,
         wire::request::What::Leaves(wire::Leaves { first, count }) => {
             let end = first.checked_add(count.into())?;
             let fits = (1..=MAX_REQUEST_LEAVES).contains(&count.into())
                 && end <= PieceLayout::of(blob.size).leaves();
-            PieceRequest::Leaves(Some(first..end).filter(|_| fits)?)
+            PieceRequest::Leaves(fits.then_some(first..end)?)
         }
         wire::request::What::Delta(wire::Delta { bases, offset, direct: is_direct }) => {
             let bases: Vec<Digest> =

@@ -315,7 +315,7 @@ fn open_for_append(directory: &Path, created_ms: u64) -> io::Result<(File, u64)>
         .mode(0o600)
         .open(path(directory, created_ms))?;
     let length = file.seek(SeekFrom::End(0))?;
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     if length > 0 {
         file.seek(SeekFrom::End(-1))?;
         file.read_exact(&mut last)?;

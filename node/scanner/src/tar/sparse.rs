@@ -85,10 +85,10 @@ impl SparseMap {
 
 /// Reads segments until an empty one. Returns whether another table follows.
 fn read_table(table: &[u8], segments: &mut Vec<Segment>) -> Result<bool, LayerError> {
-    let entries = table.chunks_exact(24);
-    let is_continued = entries.remainder().first().is_some_and(|flag| *flag != 0);
+    let (entries, rest) = table.as_chunks::<24>();
+    let is_continued = rest.first().is_some_and(|flag| *flag != 0);
     let length = |field: &[u8]| u64::try_from(number(field)?).map_err(|_| MALFORMED);
-    for entry in entries.take_while(|entry| entry[0] != 0) {
+    for entry in entries.iter().take_while(|entry| entry[0] != 0) {
         segments.push(Segment { offset: length(&entry[..12])?, length: length(&entry[12..])? });
     }
     Ok(is_continued)

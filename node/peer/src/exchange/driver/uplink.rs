@@ -42,7 +42,7 @@ impl Uplink {
             let changed = |slots: usize| {
                 slots.checked_add_signed(step).filter(|new| (MIN_RESPONSES..=MAX_RESPONSES).contains(new))
             };
-            self.slots.fetch_update(Relaxed, Relaxed, changed).is_ok()
+            self.slots.try_update(Relaxed, Relaxed, changed).is_ok()
         };
         if took < TARGET_TIME && change(1) {
             self.free.add_permits(1);

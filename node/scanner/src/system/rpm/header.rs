@@ -68,7 +68,8 @@ impl<'a> Header<'a> {
     }
 
     fn index_entry(&self, tag: u32) -> Option<&'a [u8]> {
-        self.index.chunks_exact(16).find(|entry| read_u32(entry, 0) == Some(tag))
+        let mut entries = self.index.as_chunks::<16>().0.iter().map(|entry| entry.as_slice());
+        entries.find(|entry| read_u32(entry, 0) == Some(tag))
     }
 
     fn value(&self, tag: u32) -> Option<&'a [u8]> {
@@ -89,7 +90,7 @@ impl<'a> Header<'a> {
 
     fn files(&self) -> impl Iterator<Item = String> {
         let folders: Vec<&[u8]> = self.texts(FOLDERS).collect();
-        let folder_of_file = self.value(FOLDER_OF_FILE).unwrap_or_default().chunks_exact(4);
+        let folder_of_file = self.value(FOLDER_OF_FILE).unwrap_or_default().as_chunks::<4>().0;
         self.texts(FILE_NAMES).zip(folder_of_file).filter_map(move |(name, folder)| {
             let folder = folders.get(usize::try_from(read_u32(folder, 0)?).ok()?)?;
             let path = String::from_utf8_lossy(folder).into_owned() + &String::from_utf8_lossy(name);

@@ -75,7 +75,7 @@ impl<'a> WriteAheadLog<'a> {
 
 /// Continues a checksum.
 fn add_to_checksum(sum: (u32, u32), bytes: &[u8], order: fn([u8; 4]) -> u32) -> (u32, u32) {
-    bytes.chunks_exact(8).fold(sum, |(a, b), pair| {
+    bytes.as_chunks::<8>().0.iter().fold(sum, |(a, b), pair| {
         let [first, second] = [0, 4].map(|offset| read_u32_in(order, pair, offset));
         let a = a.wrapping_add(first).wrapping_add(b);
         (a, b.wrapping_add(second).wrapping_add(a))
