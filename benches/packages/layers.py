@@ -121,7 +121,7 @@ def unpacked(out: Path, *packages: str) -> None:
 
 def python(out: Path, *packages: str) -> None:
     with root_folder(out) as root:
-        run(CLIENTS / "python/bin/pip", "install", "--quiet", "--no-input", "--disable-pip-version-check",
+        run(CLIENTS / "debian-python/bin/pip", "install", "--quiet", "--no-input", "--disable-pip-version-check",
             "--no-compile", "--only-binary", ":all:", "--ignore-installed", "--root", root, "--prefix", "/usr/local",
             *packages)
 
