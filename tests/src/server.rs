@@ -319,7 +319,8 @@ fn readiness(
 
 /// Returns the program under test: `SHOAL_BIN`, or the one that was built next to the tests.
 pub fn shoal_binary() -> PathBuf {
-    let beside_tests = || Some(env::current_exe().ok()?.parent()?.parent()?.join("shoal"));
+    // A test program is PROFILE/build/PACKAGE/HASH/out/NAME.
+    let beside_tests = || Some(env::current_exe().ok()?.ancestors().nth(5)?.join("shoal"));
     let path = env::var_os("SHOAL_BIN").map(PathBuf::from).or_else(beside_tests).unwrap_or_default();
     assert!(path.is_file(), "{} is not built: cargo build", path.display());
     path

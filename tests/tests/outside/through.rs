@@ -221,8 +221,8 @@ fn signatures_of_a_cached_image_are_listed_and_satisfy_a_gate() {
         let policy = allow(&format!("ecr:{action}"), "*");
         put_policy(ground.node(), DEFAULT_ACCOUNT, "user/puller", action, &policy);
     }
-    for node in 0..3 {
-        let user = user.with_host(ground.cluster.nodes[node].host());
+    for node in &ground.cluster.nodes[..3] {
+        let user = user.with_host(node.host());
         let found = user.get("/v2/lan/signed/app/manifests/v1").send_until_available();
         assert_eq!((found.status, &found.body), (200, &signed.manifest), "{}", found.text());
         user.get("/v2/lan/other/app/manifests/v1").send().assert_error(403, "DENIED");

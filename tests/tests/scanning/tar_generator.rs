@@ -285,7 +285,7 @@ fn write_number(field: &mut [u8], number: usize) {
 
 /// Writes offset and length of parts of a sparse file, and whether another table follows.
 fn write_table(table: &mut [u8], parts: &[[usize; 2]], is_continued: bool) {
-    for (field, number) in table.chunks_exact_mut(12).zip(parts.iter().flatten()) {
+    for (field, number) in table.as_chunks_mut::<12>().0.iter_mut().zip(parts.iter().flatten()) {
         write_number(field, *number);
     }
     table[table.len() / 24 * 24] = u8::from(is_continued);

@@ -177,7 +177,7 @@ impl Jobs {
     }
 
     async fn repair(self) {
-        for round in 0_u32.. {
+        for round in 0..=u32::MAX {
             self.pause(500).await;
             // The same order as in `node`, but more often.
             let set = match round % 6 {
