@@ -22,7 +22,17 @@ from botocore.validate import ParamValidator
 # Errors that every operation may return besides its own ones (ECR specification, section 5).
 REFUSALS = {"InvalidParameterException", "ValidationException"}
 MISFITS = REFUSALS | {"SerializationException", "InvalidTagParameterException"}
-SERVICES = {"ecr": 62, "ecr-public": 23}
+# Operations of ecr-public for AWS Marketplace, which Shoal refuses whatever their input.
+MARKETPLACE = {
+    "AssociateRepositories", "CreatePremiumRepository", "DeletePremiumRepository", "DeletePremiumRepositoryPolicy",
+    "DescribeEntitledImageTags", "DescribeEntitledImages", "DescribeEntitledRepositories",
+    "DescribeImageScanFindings", "DescribePremiumRepositories", "DisassociateRepositories",
+    "GetDownloadUrlForPublisherReport", "GetPremiumRepositoryCatalogData", "GetPremiumRepositoryPolicy",
+    "ListPublisherReports", "PutPremiumRepositoryCatalogData", "PutPremiumRepositoryProducts", "SetImageStatus",
+    "SetPremiumRepositoryPolicy", "SetRepositoryState",
+}
+# For each service, the number of its operations, and those that must be refused as unsupported.
+SERVICES = {"ecr": (62, set()), "ecr-public": (42, MARKETPLACE)}
 
 # Valid values by name of the shape, for shapes that need more than the general rules below.
 # would not do.
@@ -207,7 +217,7 @@ class Sweep:
             shape = self.model.operation_model(operation).input_shape
             valid = value_of(shape) if shape is not None else {}
             self.send(operation, "valid", valid, True)
-            if shape is None:
+            if shape is None or operation in self.unsupported:
                 continue
             for path, member, is_required in places(shape):
                 name = ".".join(str(step) for step in path)
@@ -220,13 +230,14 @@ class Sweep:
 
 def main():
     failed = False
-    for service, operations in SERVICES.items():
+    for service, (operations, refused) in SERVICES.items():
         sweep = Sweep(service)
         found = len(sweep.model.operation_names)
         if found != operations:
             sweep.complaints.append(f"{service} has {found} operations, not {operations}")
         sweep.run()
-        sweep.complaints += [f"{service}:{operation} is not there" for operation in sweep.unsupported]
+        sweep.complaints += [f"{service}:{name} is not there" for name in set(sweep.unsupported) - refused]
+        sweep.complaints += [f"{service}:{name} is not refused" for name in refused - set(sweep.unsupported)]
         for complaint in sweep.complaints:
             print(complaint[:400])
         failed |= bool(sweep.complaints)

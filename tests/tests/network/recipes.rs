@@ -104,7 +104,7 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
     first.run("iptables -w -F");
     wait_for_text("this node is ready for clients", || second.log());
 
-    let [create, serve, pull] = commands("docs/guides/edges.md", "Set up an edge site");
+    let [create, serve, pull] = commands("docs/guides/edges.md", "Start the edge");
     edge.start_node(&serve.replace("TOKEN", &first.run(&create)));
     wait_for_text("log in with", || edge.log());
     edge.run(edge.log().lines().find_map(|line| line.strip_prefix("trust it with: ")).expect("a command"));
