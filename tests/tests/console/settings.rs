@@ -258,12 +258,13 @@ fn backups_imports_and_exports_show_why_they_fail() {
     std::fs::write(&password, source.password()).expect("a file");
     for line in [
         format!("backup schedule {} --every 6h", missing.display()),
+        // Before the import, because an export sends only new images.
+        "export set mirror http://127.0.0.1:1".to_owned(),
         format!(
             "import set old {} --prefix old --upstream-user root --upstream-password-file {}",
             source.url(),
             password.display()
         ),
-        "export set mirror http://127.0.0.1:1".to_owned(),
     ] {
         run_shoal(&node, &line.split(' ').collect::<Vec<_>>());
     }
