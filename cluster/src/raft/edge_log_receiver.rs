@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use cluster_core::state;
 use openraft::rt::WatchReceiver as _;
 use prost::Message as _;
 use proto::wire::raft as wire;
@@ -70,6 +71,8 @@ impl RaftRequestHandler {
             received,
             wait_ms: u32::try_from(wait.as_millis()).ok(),
             newest_level: self.state.release.levels.newest,
+            // Read after the position, so that it is not older than that entry.
+            log_time_ms: self.state.reader().ok().and_then(|view| state::log_time(&view).ok()),
         };
         let reply = transport.call(source, Service::Follow, request.encode_to_vec(), timeout).await?;
         let reply =

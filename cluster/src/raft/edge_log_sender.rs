@@ -130,8 +130,8 @@ impl EdgeLogSender {
         let wait = request
             .wait_ms
             .map_or(LEARNER_HEARTBEAT_INTERVAL, |ms| Duration::from_millis(ms.into()).min(MAX_WAIT));
-        let waiting =
-            self.edge_progress.record(edge, self.usable_base(after)?.map_or(0, |after| after.index), wait);
+        let base = self.usable_base(after, request.log_time_ms).await?;
+        let waiting = self.edge_progress.record(edge, base.map_or(0, |after| after.index), wait);
         self.wait_for_entries(after, arrived + wait).await;
         drop(waiting);
         let (waited, mut confirmation) = (arrived.elapsed(), None);
@@ -173,7 +173,7 @@ impl EdgeLogSender {
             return Err("this node is behind");
         }
         // Again, since this node may have been too far behind to tell.
-        let after = self.usable_base(after)?;
+        let after = self.usable_base(after, request.log_time_ms).await?;
         if after.is_none() && request.after.is_some() && request.received == 0 {
             tracing::warn!(node.id = %edge, "an edge has entries that the cluster lost: it gets the whole state");
         }
@@ -202,12 +202,33 @@ impl EdgeLogSender {
 
     /// Returns `after`, or `None` if the cluster has lost that entry (see [`super::rollback`]), so that the edge needs the
     /// whole state. Fails until that state has a higher index, since the log of the edge cannot go back.
-    fn usable_base(&self, after: Option<LogId>) -> Result<Option<LogId>, &'static str> {
-        match after.filter(|after| self.state.contradicts(*after)) {
-            None => Ok(after),
-            Some(lost) if self.state.applied_index() > Some(lost.index) => Ok(None),
-            Some(_) => Err("the edge has entries that the cluster lost"),
+    async fn usable_base(
+        &self,
+        after: Option<LogId>,
+        log_time_ms: Option<u64>,
+    ) -> Result<Option<LogId>, &'static str> {
+        let Some(last) = after else { return Ok(None) };
+        if !self.state.contradicts(last) && !self.is_rewritten(last, log_time_ms).await {
+            Ok(after)
+        } else if self.state.applied_index() > Some(last.index) {
+            Ok(None)
+        } else {
+            Err("the edge has entries that the cluster lost")
         }
+    }
+
+    /// Whether an edge has another entry under the id `last`. The only voter of a cluster gives out the same ids again if
+    /// its disk was rolled back, but at later times than the state of the edge has.
+    async fn is_rewritten(&self, last: LogId, log_time_ms: Option<u64>) -> bool {
+        let Some((index, written_ms)) = self.log.last_batch_time(last).await else { return false };
+        // A repair of the time leaves the state older than its own entry.
+        let is_rewound = || {
+            let rewind = self.state.reader().ok().and_then(|view| state::last_rewind(&view).ok()?);
+            rewind.is_some_and(|rewind| rewind.index >= index)
+        };
+        log_time_ms.is_some_and(|log_time_ms| log_time_ms < written_ms)
+            && self.state.applied_index() >= Some(index)
+            && !is_rewound()
     }
 
     /// Waits for an entry later than `after`. Ends early if this node loses its leader, so that the edge tries another.

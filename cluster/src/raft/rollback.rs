@@ -3,6 +3,7 @@
 //! Such a node has forgotten votes and entries that it confirmed. If the cluster knows a later start of it, neither its
 //! requests nor its replies count. A copy that was made since the last start cannot be recognized, and can help to elect
 //! a leader that lacks committed entries. The nodes that have these entries then stop, instead of mixing two histories.
+//! Edges take the state of the cluster instead ([`super::edge_log_sender`]).
 
 use cluster_core::incarnation;
 use openraft::raft::AppendEntriesRequest;

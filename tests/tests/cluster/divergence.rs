@@ -113,6 +113,33 @@ fn a_node_with_entries_that_the_cluster_lost_stops_and_keeps_them() {
     assert_eq!(tests::content::sha256(&manifest.assert_status(200).body), lost.digest);
 }
 
+#[test]
+fn edges_take_the_state_of_a_single_node_that_was_rolled_back() {
+    let mut cluster = Cluster::start(1);
+    let limited = cluster.token(&["--edge", "--repositories", "team/*", "--admin-passwords"]);
+    let edges = [cluster.join_edge(&[]), cluster.join_edge_with_token(&limited)];
+    let node = &mut cluster.nodes[0];
+    node.root().push_image(REPOSITORY, "first");
+    node.pause();
+    save_disk(node);
+    node.resume();
+    // Both starts from this disk get the same term, so their entries have the same ids.
+    node.kill();
+    node.restart();
+    node.root().push_image(REPOSITORY, "lost");
+    edges.iter().for_each(|edge| wait_for_tags(edge, &["first", "lost"]));
+    roll_back(node);
+    node.restart();
+    node.root().push_image(REPOSITORY, "new");
+    for edge in &edges {
+        wait_until("the edge to follow again", CLUSTER_TIMEOUT, || {
+            wait_until_writable(node);
+            let answer = edge.root().get(format!("/v2/{REPOSITORY}/tags/list")).send();
+            answer.status == 200 && answer.strings("tags") == ["first", "new"]
+        });
+    }
+}
+
 /// Deletes all tags from the state of a stopped node, as a bug or a damaged B-tree could.
 fn lose_tags(node: &Server) {
     let database = redb::Database::open(node.data_dir().join("metadata/state.db")).expect("opened");

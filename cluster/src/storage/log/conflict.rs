@@ -5,7 +5,9 @@
 
 use std::cmp::Ordering;
 
-use openraft::RaftLogReader as _;
+use openraft::{EntryPayload, RaftLogReader as _};
+use prost::Message as _;
+use proto::wire::command::BatchTime;
 
 use super::super::encoding::Storable as _;
 use super::super::raft_types::LogId;
@@ -40,6 +42,21 @@ impl LogStore {
             let own = self.clone().try_get_log_entries(index..=index).await.ok()?;
             if own.first().is_some_and(|own| own.log_id == entry.log_id && own.to_wire() != entry.to_wire()) {
                 return Some(index);
+            }
+        }
+        None
+    }
+
+    /// Returns the index and the time of the last entry with commands, up to `last`. `None`: this log lacks them.
+    pub(crate) async fn last_batch_time(&self, last: LogId) -> Option<(u64, u64)> {
+        if !self.contains(last) {
+            return None;
+        }
+        // Only elections and changes of the members write other entries.
+        for index in (0..=last.index).rev() {
+            let entry = self.clone().try_get_log_entries(index..=index).await.ok()?.pop()?;
+            if let EntryPayload::Normal(batch) = entry.payload {
+                return Some((index, BatchTime::decode(&batch.0[..]).ok()?.time_ms));
             }
         }
         None

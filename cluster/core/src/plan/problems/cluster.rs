@@ -39,8 +39,8 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
                      and with an outbox it accepts pushes.".to_owned(),
             remedy: "Check the link of this site, and that the disk has space: the edge connects again by itself. \
                      If the full nodes show another cluster id than this edge, they were restored or recovered. \
-                     Only in that case, empty the edge's data directory and let it join again. If it has an outbox, delete only the folder metadata there: \
-                     the edge then delivers its pushes to the new cluster. \
+                     Only then, or if they were started from a snapshot, empty the edge's data directory and let it join again. \
+                     If it has an outbox, delete only the folder metadata there: the edge then delivers its pushes to the new cluster. \
                      Check the cluster and its id:"
                 .to_owned(),
             command: "shoal status".to_owned(),
