@@ -11,7 +11,7 @@ use crate::error::LayerError;
 use crate::limits::Limits;
 
 /// Version of [`LayerInventory`] and of the readers. A stored inventory with another version is replaced by a new scan.
-pub const INVENTORY_VERSION: u32 = 5;
+pub const INVENTORY_VERSION: u32 = 6;
 
 /// Approximate maximum memory of an inventory, in bytes. An image with ten thousand packages needs a tenth of it.
 const MAX_BYTES: usize = 48 << 20;

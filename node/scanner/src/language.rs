@@ -51,6 +51,8 @@ pub(crate) enum PackageFileKind {
     PythonArchive,
     /// `package.json` of a package below `node_modules`.
     Npm,
+    /// `package.json` elsewhere. It counts only if `node_modules` links to it, which another layer may do.
+    NpmFolder,
     NpmLock,
     YarnLock,
     CargoLock,
@@ -85,6 +87,7 @@ impl PackageFileKind {
             _ if python::is_metadata(folder, name) => Self::Python,
             _ if python::is_archive(name) => Self::PythonArchive,
             "package.json" if npm::is_package(folder) => Self::Npm,
+            "package.json" if !folder.split('/').any(|part| part == "node_modules") => Self::NpmFolder,
             "package-lock.json" if !is_in_package() => Self::NpmLock,
             "yarn.lock" if !is_in_package() => Self::YarnLock,
             "Cargo.lock" if !is_in_package() => Self::CargoLock,
@@ -140,6 +143,7 @@ impl PackageFileKind {
             Self::Python => python::read(&read_text()?, collector),
             Self::PythonArchive => python::read_archive(content, collector),
             Self::Npm => npm::read(&read_text()?, collector),
+            Self::NpmFolder => npm::read_folder(&read_text()?, collector),
             Self::NpmLock => npm::read_lock(&read_text()?, collector),
             Self::YarnLock => yarn::read_lock(&read_text()?, collector),
             Self::CargoLock => cargo::read_lock(&read_text()?, collector),

@@ -28,6 +28,7 @@ pub fn merge(layers: &[(Digest, LayerInventory)]) -> Inventory {
         }
     }
     skipped.extend(files.restore_databases());
+    files.remove_unlinked_packages();
     let (release, release_path) = release::detect(|path| files.text(path)).unzip();
     let owners = files.owners();
     let packages = files.packages(layers, &owners);

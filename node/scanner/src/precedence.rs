@@ -14,6 +14,8 @@ pub(crate) fn remove_superseded(packages: &mut Vec<ImagePackage>) {
     let locked: BTreeSet<(PackageKind, &str)> =
         with(Evidence::Locked).map(|package| (package.kind, path::split(&package.path).0)).collect();
     let installed: BTreeSet<(PackageKind, &str)> = with(Evidence::Installed)
+        // A linked folder does not show that the dependencies were installed.
+        .filter(|package| package.kind != PackageKind::Npm || package.path.contains("node_modules/"))
         .flat_map(|package| {
             // For a lock file in the root, only npm packages in `/node_modules` count as installed. Otherwise the base
             // image's own npm would count.

@@ -241,3 +241,22 @@ fn a_file_system_is_no_empty_layer() {
     assert_eq!(seen(&[layer(&[RELEASE, STATUS_PART]), erofs]), ["x 1", "? "]);
     assert_eq!(seen(&[layer(&[RELEASE, STATUS_PART]), vec![0; 10240]]), ["x 1"]);
 }
+
+#[test]
+fn a_folder_is_a_package_if_node_modules_links_to_it() {
+    let folders = layer(&[
+        ("app/package.json", br#"{"name": "app", "version": "1.0.0"}"#),
+        ("app/ours/package.json", br#"{"name": "ours", "version": "1.0.0", "private": true}"#),
+        ("app/template/package.json", b"{{name}}"),
+        ("app/vendor/a/package.json", NPM.1),
+    ]);
+    let with = |link: &str, target: &str| seen(&[folders.clone(), symlink(link, target)]);
+    assert_eq!(with("app/node_modules/a", "../vendor/a"), ["a 1.0.0"]);
+    assert_eq!(with("app/node_modules/@x/a/package.json", "/app/vendor/a/package.json"), ["a 1.0.0"]);
+    assert_eq!(with("app/node_modules/b", "../template"), ["? app/template/package.json"]);
+    assert!(with("app/node_modules/ours", "../ours").is_empty() && with("app/a", "vendor/a").is_empty());
+    let lock = br#"{"packages": {"node_modules/bundled": {"version": "2.0.0"}}}"#;
+    let linked = symlink("app/node_modules/a", "../vendor/a");
+    let image = seen(&[folders, linked, layer(&[("app/package-lock.json", lock)])]);
+    assert_eq!(image, ["a 1.0.0", "bundled 2.0.0"]);
+}

@@ -14,6 +14,7 @@ struct Manifest {
     name: Option<Lenient<String>>,
     version: Option<Lenient<String>>,
     license: Option<Lenient<License>>,
+    private: Option<Lenient<bool>>,
 }
 
 /// The current and the old form of the field.
@@ -71,7 +72,20 @@ pub(super) fn is_package(folder: &str) -> bool {
 
 /// Reads `package.json`. Files without name and version belong to parts of packages, or to their tests.
 pub(super) fn read(bytes: &[u8], collector: &mut PackageCollector<'_>) -> Result<(), String> {
-    let manifest: Manifest = json::read(bytes)?;
+    add(json::read(bytes)?, collector)
+}
+
+/// Reads `package.json` outside `node_modules`. npm publishes no private package, so advisories for its name mean another one.
+pub(super) fn read_folder(bytes: &[u8], collector: &mut PackageCollector<'_>) -> Result<(), String> {
+    let mut manifest: Manifest = json::read(bytes)?;
+    if manifest.private.take().and_then(Lenient::get) == Some(true) {
+        Ok(())
+    } else {
+        add(manifest, collector)
+    }
+}
+
+fn add(manifest: Manifest, collector: &mut PackageCollector<'_>) -> Result<(), String> {
     if let (Some(name), Some(version)) = (json::text(manifest.name), json::text(manifest.version)) {
         collector.add(PackageKind::Npm, name, version, license(manifest.license))?;
     }

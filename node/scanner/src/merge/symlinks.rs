@@ -1,12 +1,13 @@
-//! Reports the symbolic links that hide files from the scan. A file is read by the name of its entry, but the container
-//! may see it under another name.
+//! Follows the symbolic links to packages, and reports those that hide files from the scan. A file is read by the name of
+//! its entry, but the container may see it under another name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::package::SkippedFile;
 
 use super::visible::{VisibleFiles, without_usr};
 use crate::inventory::{FileLink, LayerInventory, has_below};
+use crate::language::PackageFileKind;
 use crate::system::{self, SystemFile};
 use crate::{Limits, evidence, file_kind};
 
@@ -15,6 +16,17 @@ impl VisibleFiles<'_> {
         let links =
             self.files.iter().filter(|(_, visible)| matches!(visible.file.link, Some(FileLink::Symbolic(_))));
         links.map(|(path, _)| path)
+    }
+
+    /// Forgets each `package.json` outside `node_modules`, unless a link installs it there, as `npm install ./folder` does.
+    pub(super) fn remove_unlinked_packages(&mut self) {
+        let is = |path: &str, kind| evidence::by_name(path, &Limits::default()) == Some(kind);
+        let names = self.symlinks().flat_map(|link| [link.clone(), format!("{link}/package.json")]);
+        let linked: BTreeSet<String> = names
+            .filter(|name| is(name, PackageFileKind::Npm))
+            .filter_map(|name| self.resolve(&name))
+            .collect();
+        self.files.retain(|path, _| !is(path, PackageFileKind::NpmFolder) || linked.contains(path));
     }
 
     /// Returns the links that have the name of a file with packages, but whose target was not read as such a file.
