@@ -178,7 +178,8 @@ pub struct PolicyImport {
     /// Whether the translations are also stored.
     #[serde(default)]
     pub apply: bool,
-    /// Whether settings that an earlier request has stored, and that were removed here since, are stored again.
+    /// Whether settings that an earlier request has stored, and that were removed here since, are stored again. Also
+    /// whether the lifecycle policies of another Shoal are stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub again: bool,
     /// Text of zot's configuration file.

@@ -395,8 +395,9 @@ fn ecr_gives_times_untagged_images_and_policies() {
     );
     assert_has(
         &run(&node, "import policies old --apply"),
-        &["role/deploy, which does not exist", "anonymous clients", "Stored 3 settings"],
+        &["role/deploy, which does not exist", "anonymous clients", "other Shoal keeps", "Stored 2 settings"],
     );
+    assert_has(&run(&node, "import policies old --apply --again"), &["Stored 1 setting"]);
     run(&node, "import finish old");
     let pushed = |details: Value| {
         let tagged = details["imageDetails"]

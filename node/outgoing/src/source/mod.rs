@@ -139,6 +139,12 @@ impl SourceClient {
         self.kind
     }
 
+    /// Whether the source is another Shoal, whatever API it is read by.
+    #[boxed]
+    pub async fn is_shoal(&self) -> Result<bool, RemoteError> {
+        Ok(self.registry.mark().await?.is_some())
+    }
+
     /// Returns the names of all repositories, unsorted. May leave out those that match none of `patterns`, if there are
     /// any. The names may be invalid.
     #[boxed]

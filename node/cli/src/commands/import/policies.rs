@@ -17,7 +17,8 @@ pub struct PolicyArgs {
     /// Store the translations. Settings that exist here stay
     #[arg(long)]
     apply: bool,
-    /// Include what an earlier --apply has stored and was removed here since, such as revoked robots and grants
+    /// Include what an earlier --apply has stored and was removed here since, such as revoked robots and grants.
+    /// Also include the lifecycle policies of another Shoal
     #[arg(long)]
     again: bool,
     /// zot's configuration in JSON, for its retention rules

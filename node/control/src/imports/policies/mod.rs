@@ -37,6 +37,8 @@ use retention::ZotStorage;
 use setting::{Setting, Translation};
 
 const OWN_ROBOT_NOTE: &str = "; your own token, which ends with your user, or 90 days after your last sign-in: see `shoal robot transfer`";
+const DELETES_MORE: &str = "would delete what the other Shoal keeps by protections, patterns of immutable tags and repeated \
+    pushes: protect these images here, then --again stores it";
 
 pub(super) async fn import(
     control: &Control,
@@ -52,9 +54,11 @@ pub(super) async fn import(
             )));
         }
     }
-    let mut translation = Translation::default();
-    let robots = read_source(source, zot, &mut translation).await;
-    let robots = robots.map_err(|error| Error::Conflict(source.reason(&error)))?;
+    let (mut translation, failed) = (Translation::default(), |error| Error::Conflict(source.reason(&error)));
+    let robots = read_source(source, zot, &mut translation).await.map_err(failed)?;
+    // ECR's API shows the rules of another Shoal, but not what it keeps from them.
+    let hides_reasons_to_keep = source.client.kind() == SourceKind::Ecr
+        && source.request(None, || source.client.is_shoal()).await.map_err(failed)?;
     logins::of_htpasswd(request.htpasswd.as_deref().unwrap_or_default(), &mut translation);
     logins::of_logins(
         request.logins.as_deref().unwrap_or_default(),
@@ -71,11 +75,12 @@ pub(super) async fn import(
         let ((mut summary, document), (_, kind)) = (store::describe(&setting), setting.kind());
         let exists = store::exists(control, actor, &source.registry_id, &item, &setting).await?;
         let [applied, of_earlier_release] = store::applied_ids(source, &item, &setting);
-        if !exists
-            && !request.again
-            && (status.is_marked(&applied)? || status.is_marked(&of_earlier_release)?)
-        {
-            let reason = "was removed here or changed since an earlier --apply: --again stores it";
+        let obstacle = if status.is_marked(&applied)? || status.is_marked(&of_earlier_release)? {
+            Some("was removed here or changed since an earlier --apply: --again stores it")
+        } else {
+            (hides_reasons_to_keep && matches!(setting, Setting::Lifecycle(_))).then_some(DELETES_MORE)
+        };
+        if let Some(reason) = obstacle.filter(|_| !exists && !request.again) {
             skipped.push(Remark::new(item, format!("the {kind} ({summary}) {reason}")));
             continue;
         }
@@ -104,12 +109,6 @@ pub(super) async fn import(
         }
         unprotected.extend((kind == "gate" && failure.is_some()).then(|| item.clone()));
         translated.push(Translated { kind: kind.to_owned(), item, summary, document, exists, failure });
-    }
-    if source.client.kind() == SourceKind::Ecr
-        && translated.iter().any(|one| one.kind == "lifecycle" && !one.exists)
-    {
-        let text = "if the source is Shoal, set its protections and immutable patterns here first: the rules would delete what these keep";
-        warnings.push(text.to_owned());
     }
     Ok(PolicyReport { translated, skipped, warnings })
 }
