@@ -88,6 +88,9 @@ pub struct PassCounts {
     pub refused: u64,
     /// Tags that were deleted because the source no longer has them.
     pub deleted: u64,
+    /// Tags that the source has moved or deleted, and that stay as they are here.
+    #[serde(default)]
+    pub not_followed: u64,
 }
 
 impl std::ops::AddAssign for PassCounts {
@@ -98,6 +101,7 @@ impl std::ops::AddAssign for PassCounts {
         self.bytes += other.bytes;
         self.refused += other.refused;
         self.deleted += other.deleted;
+        self.not_followed += other.not_followed;
     }
 }
 

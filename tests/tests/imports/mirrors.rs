@@ -70,7 +70,7 @@ fn deletions_are_followed_only_after_a_complete_list_and_go_to_the_trash() {
         assert_eq!(node.root().tags("app"), ["gone", "hidden", "own", "pushed", "stays"]);
     }
     list("200 OK", "");
-    assert_has(&run(&node, "import run old"), &["1 tag deleted"]);
+    assert_has(&run(&node, "import run old"), &["1 tag deleted", "1 tag not followed"]);
     assert_eq!(node.root().tags("app"), ["hidden", "own", "pushed", "stays"]);
     assert_eq!(node.root().tags("emptied"), ["v1"]);
     assert_has(&run(&node, "image trash app"), &["gone"]);
@@ -78,6 +78,14 @@ fn deletions_are_followed_only_after_a_complete_list_and_go_to_the_trash() {
     source.add(&gone, &["gone"]);
     run(&node, "import run old");
     assert_eq!(digest_at(&node, "app", "gone"), Ok(gone.digest));
+
+    // The steps of docs/guides/import.md.
+    let moved = source.push("app", "pushed", 0);
+    assert_has(&run(&node, "import run old"), &["1 tag not followed"]);
+    run(&node, "import remove old --yes");
+    run(&node, "image delete app:pushed --yes");
+    run(&node, &format!("import set old {} --every 1h --deletes --wait", source.url()));
+    assert_eq!(digest_at(&node, "app", "pushed"), Ok(moved.digest));
 }
 
 #[test]

@@ -285,6 +285,9 @@ fn describe_pass(Pass { repositories, counts, .. }: &Pass) -> String {
     if counts.deleted > 0 {
         text += &format!(", {} deleted", count(counts.deleted, "tag"));
     }
+    if counts.not_followed > 0 {
+        text += &format!(", {} not followed (set or kept here)", count(counts.not_followed, "tag"));
+    }
     if counts.refused > 0 {
         text += &format!(", {} refused", counts.refused);
     }

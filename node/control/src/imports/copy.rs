@@ -283,6 +283,12 @@ impl<'a> RepositoryCopy<'a> {
         let reader = source.upstreams.store().metadata().read_local()?;
         let plans = image.tags.iter().map(|tag| records.plan_tag(&reader, tag, image.digest));
         let plans: Vec<TagPlan> = plans.collect::<Result<_, _>>()?;
+        for (tag, plan) in image.tags.iter().zip(&plans) {
+            if *plan == TagPlan::PushedHere && is_own_tag(tag, &image.digest) {
+                self.counts.lock().not_followed += 1;
+                tracing::info!(repository = %id, %tag, import = %source.name, "a tag that was set here does not follow its source");
+            }
+        }
         let exists = state::manifest::manifest(&reader, id, &image.digest)?.is_some();
         let was_imported = records.imported_ms(&reader, image.digest)?.is_some();
         if !is_wanted(exists, was_imported && !nesting.has_new_subject, &plans) {

@@ -8,6 +8,7 @@ use cluster_core::document::{self, ImportRecord};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Cause, Source};
 use cluster_core::state;
+use proto::admin::imports::PassCounts;
 use proto::digest::Digest;
 use proto::import::author_name;
 use proto::name::{Reference, Tag};
@@ -17,18 +18,20 @@ use super::error::ImportResult;
 use super::source::SourceRepository;
 use crate::expired_tags::ExpiredTags;
 
-/// Deletes the imported tags that are not in `listed`, the complete list of the source. Returns their number.
+/// Deletes the imported tags that are not in `listed`, the complete list of the source. Counts them, and those
+/// that stay.
 pub(super) async fn follow_deletions(
     repository: &SourceRepository<'_>,
     listed: &BTreeSet<Tag>,
-) -> ImportResult<u64> {
+    counts: &mut PassCounts,
+) -> ImportResult<()> {
     // A source that has lost its storage lists nothing.
     if listed.is_empty() {
-        return Ok(0);
+        return Ok(());
     }
     let SourceRepository { source, id, upstream, records, .. } = repository;
     let (metadata, author) = (&source.upstreams.store().metadata(), author_name(&upstream.url).into());
-    let (cause, mut deleted) = (Cause::Upstream(Source::of_upstream(upstream)), 0);
+    let cause = Cause::Upstream(Source::of_upstream(upstream));
     let imported = records.tags(&metadata.read_local()?)?;
     for tag in imported.into_iter().filter(|tag| !listed.contains(tag)) {
         let stays_deleted = ExpiredTags { reader: &metadata.read_local()?, id, records }
@@ -48,31 +51,31 @@ pub(super) async fn follow_deletions(
         {
             continue;
         }
-        let planned = {
+        let (known, planned) = {
             let reader = metadata.read().await?;
-            match records.tag(&reader, &tag)? {
-                known if known.here.is_none() => None,
-                known if !known.follows_source() => continue,
-                _ => match tokio::task::block_in_place(|| {
-                    ImageDeletion::plan(&reader, id, &reference, cause.clone(), Removal::Trash)
-                })? {
-                    Ok(planned) => Some(planned),
-                    // For example a protected image. A later pass tries again.
-                    Err(_) => continue,
-                },
-            }
+            let plan = || ImageDeletion::plan(&reader, id, &reference, cause.clone(), Removal::Trash);
+            (records.tag(&reader, &tag)?, tokio::task::block_in_place(plan)?)
         };
-        if let Some(planned) = planned {
-            if delete_planned(source.upstreams.store(), planned, &author).await?.is_err() {
+        if known.here.is_some() {
+            let is_deleted = match planned {
+                Ok(planned) if known.follows_source() => {
+                    delete_planned(source.upstreams.store(), planned, &author).await?.is_ok()
+                }
+                _ => false,
+            };
+            // For example the tag of a protected image, or of another import. A later pass tries again.
+            if !is_deleted {
+                tracing::info!(repository = %id, %tag, import = %source.name, "kept a tag that the source no longer has");
+                counts.not_followed += 1;
                 continue;
             }
             tracing::info!(repository = %id, %tag, import = %source.name, "deleted a tag that the source no longer has");
-            deleted += 1;
+            counts.deleted += 1;
         }
         // Without its record, the tag is imported again if it returns.
         metadata.propose(document::deletion::<ImportRecord>(&id.registry, &records.id(&reference))).await?;
     }
-    Ok(deleted)
+    Ok(())
 }
 
 /// Returns the manifest here to which a tag attaches another one.

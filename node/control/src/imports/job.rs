@@ -252,11 +252,10 @@ impl PassRun<'_> {
             }
         }
         let mut counts = PassCounts { images: count, ..*copy.counts.lock() };
-        if self.source.settings.deletes {
-            match follow_deletions(repository, &tags).await {
-                Ok(deleted) => counts.deleted = deleted,
-                Err(error) => failures.push(self.source.failure(repository.id.name.to_string(), error)?),
-            }
+        if self.source.settings.deletes
+            && let Err(error) = follow_deletions(repository, &tags, &mut counts).await
+        {
+            failures.push(self.source.failure(repository.id.name.to_string(), error)?);
         }
         if failures.iter().all(|failure| failure.is_lasting) {
             self.status.mark_copied(&repository.records, repository.upstream.repository.as_str()).await?;
