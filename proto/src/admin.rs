@@ -213,7 +213,7 @@ pub struct Status {
     /// `blobs_with_too_few_copies` can be too low.
     #[serde(default)]
     pub is_recounting: bool,
-    /// Number of voters that respond now.
+    /// Number of voters that respond now, and have room for changes.
     #[serde(default, rename = "voters_well")]
     pub voters_responding: u64,
     /// Whether writes would continue after the loss of any one zone, with the voters that respond now.

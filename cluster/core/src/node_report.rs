@@ -40,6 +40,8 @@ pub struct NodeReport {
     pub differs_from_leader: bool,
     /// See [`crate::readiness::NodeFacts::can_store`].
     pub cannot_store: bool,
+    /// See [`crate::readiness::NodeFacts::can_append`].
+    pub cannot_append: bool,
     /// Why the node cannot use the cluster's bucket.
     pub bucket_failure: Option<String>,
     /// The cache in which a fetch has lately found no room, and why its images stay.

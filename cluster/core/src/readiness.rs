@@ -131,9 +131,12 @@ pub enum Obstacle {
 impl NodeFacts {
     /// Whether this node can write the files that jobs need.
     pub fn can_store(&self) -> bool {
-        self.volume == VolumeState::Writable
-            && !matches!(self.metadata, MetadataState::DiskFull | MetadataState::LeftBehind)
-            && !self.lacks_room()
+        self.volume == VolumeState::Writable && self.can_append() && !self.lacks_room()
+    }
+
+    /// Whether this node has room for new log entries. Without that, its vote counts for nothing.
+    pub fn can_append(&self) -> bool {
+        !matches!(self.metadata, MetadataState::DiskFull | MetadataState::LeftBehind)
     }
 
     /// Whether this node itself has no room for an upload.

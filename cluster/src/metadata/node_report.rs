@@ -36,6 +36,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        cannot_append,
         bucket_failure,
         crowded_cache,
         stuck_tags,
@@ -68,6 +69,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        cannot_append,
         bucket_failure,
         crowded_cache,
         stuck_tags: stuck_tags
@@ -101,6 +103,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        cannot_append,
         bucket_failure,
         crowded_cache,
         stuck_tags,
@@ -139,6 +142,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        cannot_append,
         bucket_failure,
         crowded_cache,
         stuck_tags: stuck_tags
@@ -194,6 +198,7 @@ mod tests {
         };
         let report = NodeReport {
             cannot_store: true,
+            cannot_append: true,
             bucket_failure: Some("denied".to_owned()),
             crowded_cache: Some("hub/app".to_owned()),
             stuck_tags: vec![("000000000001/home".to_owned(), "hub/app:v1".to_owned())],

@@ -126,6 +126,9 @@ fn a_node_whose_disk_others_filled_starts_again_and_continues_once_there_is_spac
         let _ = push_image(&other, REPOSITORY, &rig.journal, true);
         ["/readyz/pulls", "/v2/"].into_iter().all(|path| filled.get(path).send().status == 503)
     });
+    wait_until("the status to count its vote as lost", CLUSTER_TIMEOUT, || {
+        other.get("/api/v1/status").send().json()["voters_well"] == 2
+    });
     fs::remove_file(filler).expect("freed");
     wait_until("pushes through the node to work after space was freed", CLUSTER_TIMEOUT, || {
         push_image(&filled, REPOSITORY, &rig.journal, false).is_ok()

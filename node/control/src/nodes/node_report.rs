@@ -55,6 +55,7 @@ impl PeriodicTask for NodeReporter {
             exhausted_file_limit: open_files::exhausted_limit(),
             differs_from_leader: self.upstreams.store().metadata().differs_from_leader(),
             cannot_store: !self.readiness.latest().can_store(),
+            cannot_append: !self.readiness.latest().can_append(),
             bucket_failure: self.upstreams.store().copies().bucket().failure(),
             stuck_tags: self.upstreams.watch_metrics().stuck.lock().clone(),
             crowded_cache: store::eviction::crowded_cache(self.upstreams.store())

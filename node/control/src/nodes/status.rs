@@ -51,9 +51,10 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
     let today = state::usage::day(control.node.authenticator.tokens.clock.now_ms());
     let traffic = state::usage::traffic_between_nodes(reader, today)?;
     let voters = status.voters.len() as u64;
+    let can_append = |node| view.statuses.get(node).is_some_and(|status| !status.report.cannot_append);
     let healthy_zones: Vec<_> = nodes
         .iter()
-        .filter(|(node, _)| status.voters.contains(&node.get()) && view.has_responded(*node))
+        .filter(|(node, _)| status.voters.contains(&node.get()) && can_append(node))
         .map(|(_, record)| (&record.region, &record.zone))
         .collect();
     let count_without = |lost: &(_, _)| healthy_zones.iter().filter(|zone| *zone != lost).count() as u64;

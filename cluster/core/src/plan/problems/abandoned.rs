@@ -23,7 +23,7 @@ fn problem(AbandonedBackup { name, until_ms }: &AbandonedBackup, place: &str, co
             format_minute(*until_ms)
         ),
         remedy:
-            "Bring back what you need with `shoal backup restore-repository`. This shows where the backup is:"
+            "Unless it is damaged, bring back what you need with `shoal backup restore-repository`. This shows where the backup is:"
                 .to_owned(),
         command: command.to_owned(),
     }

@@ -83,7 +83,8 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
 
 fn no_spare_voter(facts: &ClusterFacts) -> Option<Problem> {
     let full_nodes = facts.nodes.iter().filter(|node| node.kind == NodeKind::Full).count();
-    let is_responding = |node: &&ObservedNode| node.is_voter && !node.is_away(facts.now_ms);
+    let is_responding =
+        |node: &&ObservedNode| node.is_voter && !node.is_away(facts.now_ms) && !node.report.cannot_append;
     let responding = facts.nodes.iter().filter(is_responding).count();
     // The operator of a cluster of one node knows that no other node can take over.
     if !facts.has_quorum || full_nodes < 2 || responding > facts.quorum {
@@ -92,6 +93,8 @@ fn no_spare_voter(facts: &ClusterFacts) -> Option<Problem> {
     let is_blocked = |node: &ObservedNode| node.is_away(facts.now_ms) && facts.is_blocked(node.node);
     let first_step = if facts.nodes.iter().any(is_blocked) {
         "Open the ports that the other problems name."
+    } else if facts.nodes.iter().any(|node| node.is_voter && node.report.cannot_append) {
+        "Free space on the voters whose disks are full."
     } else {
         "Start the nodes that are away."
     };

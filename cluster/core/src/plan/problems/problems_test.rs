@@ -123,6 +123,7 @@ fn without_a_quorum_the_silent_voters_are_named() {
 #[test]
 fn two_nodes_have_no_voter_to_spare() {
     assert_eq!(kinds(|facts| _ = facts.nodes.pop()), [ProblemKind::NoSpareVoter]);
+    assert_eq!(kinds(|facts| facts.nodes[0].report.cannot_append = true), [ProblemKind::NoSpareVoter]);
 }
 
 #[test]
