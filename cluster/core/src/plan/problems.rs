@@ -15,6 +15,7 @@ mod login;
 mod network;
 mod node;
 mod password;
+mod prefetch;
 mod problem;
 mod replica_gate;
 mod replication;
@@ -53,6 +54,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(facts.set_aside.iter().map(set_aside::set_aside));
     problems.extend(facts.incomplete_imports.iter().map(set_aside::incomplete_import));
     problems.extend(facts.denied_deletions.iter().map(replication::denied_deletions));
+    problems.extend(facts.prefetches_without_nodes.iter().map(prefetch::without_nodes));
     problems.extend(facts.stopped_caches.iter().map(cache::deletions_stopped));
     problems.extend(cache::full(&facts.nodes));
     problems.extend(cache::stuck_tags(&facts.nodes));

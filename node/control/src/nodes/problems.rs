@@ -195,6 +195,7 @@ impl ProblemMonitor {
             denied_deletions: denied_deletions(&self.authorizer, &reader)?,
             stopped_caches: counts.stopped_caches.clone(),
             incomplete_imports: counts.incomplete_imports.clone(),
+            prefetches_without_nodes: counts.prefetches_without_nodes.clone(),
             paused_by_restore: counts.paused_by_restore.clone(),
             expiring_robots: counts.expiring_robots.clone(),
             scanning: scanning_facts(&self.gates, &reader)?,

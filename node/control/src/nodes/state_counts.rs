@@ -2,12 +2,15 @@
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
 use cluster::Metadata;
+use cluster_core::plan::prefetch::applies_to;
 use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteImport, SetAside};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
 use proto::admin::bucket::BucketSummary;
+use proto::prefetch::ImageSelector;
 use store::RegistryError;
+use store::prefetch::{self, PrefetchRule};
 
 use crate::backup::resume::waiting_jobs;
 use crate::{bucket, dead_letter, imports};
@@ -21,6 +24,7 @@ pub(crate) struct StateCounts {
     pub(crate) set_aside: Vec<SetAside>,
     pub(crate) stopped_caches: Vec<cluster_core::plan::problems::StoppedCache>,
     pub(crate) incomplete_imports: Vec<IncompleteImport>,
+    pub(crate) prefetches_without_nodes: Vec<ImageSelector>,
     pub(crate) paused_by_restore: Vec<String>,
     pub(crate) expiring_robots: Vec<ExpiringRobot>,
     /// The bucket, and the time at which it was first set.
@@ -43,7 +47,14 @@ impl StateCounts {
             let end_ms = state::principal::user::robot_end_ms(&reader, &token)?;
             expiring_robots.extend(ExpiringRobot::of(id, token, end_ms, now_ms));
         }
+        let nodes = state::node::nodes(&reader)?;
+        let has_no_node = |PrefetchRule { images, prefetch, .. }: &PrefetchRule| {
+            prefetch.is_active(now_ms)
+                && !nodes.iter().any(|(node, record)| applies_to(images, prefetch, *node, record))
+        };
+        let without_nodes = prefetch::rules(&reader)?.into_iter().filter(has_no_node);
         Ok(Self {
+            prefetches_without_nodes: without_nodes.map(|rule| rule.images).collect(),
             expiring_robots,
             blobs,
             bucket: bucket::status::summary(metadata)?,

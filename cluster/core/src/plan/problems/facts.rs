@@ -4,6 +4,7 @@ use proto::admin::bucket::BucketSummary;
 use proto::admin::edges::EdgeInfo;
 use proto::backup::AbandonedBackup;
 use proto::identity::{HostPort, NodeId};
+use proto::prefetch::ImageSelector;
 
 use super::robot::ExpiringRobot;
 use super::scanning::ScanningFacts;
@@ -36,6 +37,7 @@ pub struct ClusterFacts {
     pub incomplete_imports: Vec<super::IncompleteImport>,
     pub denied_deletions: Vec<super::DeniedDeletions>,
     pub stopped_caches: Vec<super::StoppedCache>,
+    pub prefetches_without_nodes: Vec<ImageSelector>,
     /// Names of the jobs that have waited since the cluster was restored.
     pub paused_by_restore: Vec<String>,
     pub expiring_robots: Vec<ExpiringRobot>,

@@ -199,6 +199,10 @@ pub enum ProblemKind {
     /// Turn `deleteReplication` off. Or let the other account allow `ecr:ReplicateImageDelete` in the policy of its
     /// registry.
     DeletionsDenied,
+    /// A prefetch rule selects no node. A site that is cut off may lack its images.
+    ///
+    /// Nodes that have joined again have new ids, and no labels. Label them, set the rule again, or remove it.
+    PrefetchWithoutNodes,
     /// A robot token expires within {robot::WARNING_MS}, or has expired that recently. Personal tokens, and tokens
     /// made for at most {robot::SHORT_LIFETIME_MS}, are not reported.
     ///
@@ -247,7 +251,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -285,6 +289,7 @@ impl ProblemKind {
         Self::CoolDownStuck,
         Self::AbandonedBackup,
         Self::DeletionsDenied,
+        Self::PrefetchWithoutNodes,
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
@@ -303,6 +308,7 @@ impl ProblemKind {
             // Reminders: everything works as it was set up.
             Self::AbandonedBackup
             | Self::DeletionsDenied
+            | Self::PrefetchWithoutNodes
             | Self::RobotExpires
             | Self::PasswordExpires
             | Self::ReplicaWithoutGate
@@ -353,6 +359,7 @@ impl ProblemKind {
             Self::CoolDownStuck => "cool-down-stuck",
             Self::AbandonedBackup => "abandoned-backup",
             Self::DeletionsDenied => "deletions-denied",
+            Self::PrefetchWithoutNodes => "prefetch-without-nodes",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",
