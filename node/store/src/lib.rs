@@ -38,6 +38,7 @@ mod staging;
 pub mod stale_tag;
 pub mod stored_manifest;
 pub mod system_files;
+pub mod tag_list;
 pub mod tagged_images;
 mod trash;
 pub mod upload_nodes;

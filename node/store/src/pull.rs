@@ -1,4 +1,4 @@
-//! Reads manifests and blobs, and lists repositories, tags and referrers.
+//! Reads manifests and blobs, and lists repositories and referrers.
 
 use blobs::{BlobCopy, BlobError, Reader};
 use cluster::{StateReader, StorageError};
@@ -160,21 +160,6 @@ async fn keep_for_push(
         Response::NotFound => Ok(false),
         _ => Err(RegistryError::Unexpected),
     }
-}
-
-/// Returns the tags after `after`, or `None` if the repository does not exist.
-#[boxed]
-pub async fn tags(
-    store: &Store,
-    repository: &RepositoryId,
-    after: Option<&str>,
-    limit: usize,
-) -> Result<Option<Page<Tag>>> {
-    let reader = store.state_for_names().await?;
-    if state::repository::repository(&reader, repository)?.is_none() {
-        return Ok(None);
-    }
-    Ok(Some(state::tag::tags(&reader, repository, after, limit)?))
 }
 
 #[boxed]

@@ -12,6 +12,7 @@ use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 use store::Store;
 use store::error::Result;
+use store::tag_list::merge;
 
 use crate::running::Part;
 use crate::server;
@@ -36,8 +37,9 @@ pub async fn tags(
     limit: usize,
     wants_newest: bool,
 ) -> UpstreamResult<Option<(Page<Tag>, Freshness)>> {
-    let own =
-        store::pull::tags(upstreams.store(), repository, after, limit).await.map_err(UpstreamError::from)?;
+    let own = store::tag_list::tags(upstreams.store(), repository, after, limit)
+        .await
+        .map_err(UpstreamError::from)?;
     let max_age = match after {
         Some(_) => LIST_TTL,
         None if wants_newest => Duration::ZERO,
@@ -113,40 +115,4 @@ fn tags_to_show(
         }
     }
     Ok(shown)
-}
-
-/// Returns the first `limit` tags after `after`, of this registry's page and of upstream's sorted list.
-fn merge(own: Page<Tag>, upstream: &[Tag], after: Option<&str>, limit: usize) -> Page<Tag> {
-    let start = upstream.partition_point(|tag| Some(tag.as_str()) <= after);
-    let mut items = own.items;
-    items.extend(upstream[start..].iter().take(limit.saturating_add(1)).cloned());
-    items.sort();
-    items.dedup();
-    let more = own.more || items.len() > limit;
-    items.truncate(limit);
-    Page { items, more }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_have_each_tag_of_both_lists_once() {
-        let tags = |text: &str| -> Vec<Tag> { text.split(' ').map(|tag| tag.parse().unwrap()).collect() };
-        let (own, upstream) = (tags("B a c x y z"), tags("A a b c d"));
-        for limit in 1..=10 {
-            let (mut listed, mut more) = (Vec::<Tag>::new(), true);
-            while more {
-                let after = listed.last().map(Tag::as_str);
-                let rest: Vec<_> = own.iter().filter(|tag| Some(tag.as_str()) > after).cloned().collect();
-                let own = Page { more: rest.len() > limit, items: rest.into_iter().take(limit).collect() };
-                let page = merge(own, &upstream, after, limit);
-                assert!((1..=limit).contains(&page.items.len()));
-                more = page.more;
-                listed.extend(page.items);
-            }
-            assert_eq!(listed, tags("A B a b c d x y z"), "{limit} on a page");
-        }
-    }
 }

@@ -130,6 +130,7 @@ fn pushes_at_an_edge_that_is_cut_off_are_delivered_in_order_and_overwrite_nothin
     let pusher =
         tests::http::Client::bearer(edge.host(), &edge.root().token(&["repository:team/new:pull,push"]));
     pusher.head("/v2/team/new/manifests/v1").send().assert_bodyless(200);
+    assert_eq!(edge.root().tags("team/new"), ["v1"]);
     let second = edge.root().push_image("team/new", "v1");
     let late = edge.root().push_image("team/app", "moving");
     let denied = edge.root().push_image("secret/app", "v1");

@@ -3,7 +3,7 @@
 //! Blobs are read from here even if the cluster has them by now: the connection may break again before the whole image
 //! is delivered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 
 use blobs::BlobCopy;
@@ -13,7 +13,7 @@ use cluster_core::record::{BlobRecord, Copies};
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::identity::NodeId;
-use proto::name::Reference;
+use proto::name::{Reference, Tag};
 
 use super::Outbox;
 use super::push::QueuedPush;
@@ -29,6 +29,21 @@ pub fn queued_push(
 ) -> Result<Option<QueuedPush>> {
     let Some(outbox) = &store.outbox else { return Ok(None) };
     outbox.find_push(&store.metadata, repository, reference)
+}
+
+/// Returns the tags that name a push in the outbox, sorted.
+pub(crate) fn queued_tags(store: &Store, repository: &RepositoryId) -> Result<Vec<Tag>> {
+    let Some(outbox) = &store.outbox else { return Ok(Vec::new()) };
+    let tag_of = |push: &QueuedPush| match &push.reference {
+        Reference::Tag(tag) if push.repository == *repository => Some(tag.clone()),
+        _ => None,
+    };
+    let (pushed, mut tags) = (BTreeSet::from_iter(outbox.index().waiting().filter_map(tag_of)), Vec::new());
+    for tag in pushed {
+        let push = outbox.find_push(&store.metadata, repository, &Reference::Tag(tag.clone()))?;
+        tags.extend(push.map(|_| tag));
+    }
+    Ok(tags)
 }
 
 /// Whether only this site has the blob in this repository, by this edge's state.

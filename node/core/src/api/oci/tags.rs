@@ -19,7 +19,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
     let (upstreams, repository, after) =
         (request.state.images.upstreams(), request.repository(name), query.get("last"));
     let own = |freshness| {
-        let listed = store::pull::tags(upstreams.store(), &repository, after, limit);
+        let listed = store::tag_list::tags(upstreams.store(), &repository, after, limit);
         async move { Ok::<_, OciError>(listed.await?.map(|page| (page, freshness))) }
     };
     let route = first_route(request, &repository)?;
