@@ -34,6 +34,13 @@ fn an_expiring_token_of_another_account_is_revoked() {
 }
 
 #[test]
+fn a_prefetch_rule_without_nodes_is_a_problem_until_it_is_removed() {
+    let node = Server::start(ServerOptions::default());
+    command_output(&node, DEFAULT_ACCOUNT, &["prefetch", "set", "team/app:v*", "--edges"]);
+    follow_advice(&node, "prefetch-without-nodes");
+}
+
+#[test]
 #[ignore = "needs root and faketime: tests/run"]
 fn the_advised_collection_frees_a_full_disk() {
     let (folder, volume) = (tempfile::tempdir().expect("a folder"), Volume::new(FileSystem::Ext4, 400));

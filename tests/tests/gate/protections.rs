@@ -438,6 +438,8 @@ fn grants_and_policies_neither_replace_nor_hide_each_other() {
     let listed = run(&node, "who-can pull prod/app");
     let line = listed.lines().find(|line| line.starts_with("user/pull"));
     assert!(line.is_some_and(|line| line.contains("only at the replica in there")), "{listed}");
+    let note = run_shoal(&node, &["who-can", "pull", "prod/app"]).stderr;
+    assert!(String::from_utf8_lossy(&note).contains("--anonymous-pull"));
 
     let narrower = run_shoal(&node, &["grant", "pull", "pull", "prod/app"]);
     assert!(

@@ -106,7 +106,9 @@ fn a_forbidden_repository_does_not_pause_the_others() {
         });
         add_with_login(&ground, prefix, &format!("http://{}", upstream.host()));
         let pull = |name: &str| ground.root(0).get(format!("/v2/{prefix}/{name}/manifests/v1")).send();
-        pull("forbidden").assert_error(404, "MANIFEST_UNKNOWN");
+        let refused = pull("forbidden");
+        refused.assert_error(404, "MANIFEST_UNKNOWN");
+        assert!(refused.text().contains("lacks it or refuses it"), "{}", refused.text());
         assert_eq!(pull("app").assert_status(200).body, image.manifest, "{prefix}");
     }
 }

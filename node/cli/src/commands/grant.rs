@@ -179,6 +179,9 @@ pub(crate) fn who_can(args: WhoCanArgs) -> Result<String, ClientError> {
             break;
         }
     }
+    if right == Right::Pull && allowed.iter().all(|allowed| allowed.name != "everybody") {
+        warn("note: other nodes also let everybody pull if they were started with --anonymous-pull");
+    }
     let row = |allowed: &AllowedPrincipal| vec![allowed.name.clone(), allowed.reason.clone()];
     Ok(render(account.options.output, &allowed, |allowed| columns(&["NAME", "WHY"], allowed.iter().map(row))))
 }

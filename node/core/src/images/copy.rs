@@ -280,6 +280,7 @@ async fn copy_manifest(
         let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
         match put_in_cluster(upstreams, copy.to, put, PutSource::Copy(&provenance)).await? {
             Err(ManifestRefusal::TagImmutable(tag)) if copy.immutable_tags == ImmutableTags::Skip => {
+                tracing::warn!(repository = %copy.to, %tag, %digest, "an image arrives without its tag, which is immutable here");
                 tags.retain(|other| *other != tag);
             }
             done => return Ok(done.map_err(ImageCopyError::Refused)),

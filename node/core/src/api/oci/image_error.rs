@@ -87,7 +87,10 @@ fn convert_error(error: &UpstreamError) -> OciError {
         return OciError::new(Code::Denied, message);
     }
     match (error.fault(), error) {
-        (Fault::Missing | Fault::Hidden, _) => OciError::no_such_manifest(),
+        (Fault::Missing | Fault::Hidden, _) => OciError::new(
+            Code::ManifestUnknown,
+            "no such manifest in this repository, and the upstream registry lacks it or refuses it: pull it there to see why",
+        ),
         (_, UpstreamError::Outbound(_)) => gateway(
             "this registry cannot use its own settings or login for the upstream registry: see `shoal cache test`",
         ),
