@@ -10,7 +10,7 @@ use copies::service::CopyError;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::name::{Reference, RepositoryName, Tag};
+use proto::name::{Reference, RepositoryName};
 
 use crate::Store;
 use crate::error::{RegistryError, Result};
