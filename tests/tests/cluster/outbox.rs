@@ -130,7 +130,6 @@ fn pushes_at_an_edge_that_is_cut_off_are_delivered_in_order_and_overwrite_nothin
     let pusher =
         tests::http::Client::bearer(edge.host(), &edge.root().token(&["repository:team/new:pull,push"]));
     pusher.head("/v2/team/new/manifests/v1").send().assert_bodyless(200);
-    assert_eq!(edge.root().tags("team/new"), ["v1"]);
     let second = edge.root().push_image("team/new", "v1");
     let late = edge.root().push_image("team/app", "moving");
     let denied = edge.root().push_image("secret/app", "v1");
@@ -149,7 +148,9 @@ fn pushes_at_an_edge_that_is_cut_off_are_delivered_in_order_and_overwrite_nothin
     let moved = push_when_ready(&cluster.nodes[1], "team/app", "moving");
     tag(&cluster.nodes[1], "team/new", "v1").assert_error(404, "MANIFEST_UNKNOWN");
     kill_cluster(&mut cluster);
+    edge.options_mut().arguments.push("--stale-tags".to_owned());
     edge.restart();
+    assert_eq!(edge.root().tags("team/new"), ["v1"]);
     for (image, name) in [(&second, "v1"), (&late, "moving"), (&denied, "v1")] {
         assert_pulled(&edge, image, name, Some(STORED_LOCALLY_WARNING));
     }
