@@ -110,14 +110,6 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         refused_logins,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
-    let fetch = |fetch: wire::RunningFetch| {
-        Some(RunningFetch {
-            digest: Digest::from_bytes(&fetch.digest)?,
-            size_bytes: fetch.size_bytes,
-            received_bytes: fetch.received_bytes,
-            from: fetch.from.into_iter().filter_map(NodeId::new).collect(),
-        })
-    };
     let [received, sent] = [deltas_received, deltas_sent].map(|bytes| {
         let wire::DeltaBytes { delta_bytes, layer_bytes } = bytes.unwrap_or_default();
         DeltaBytes { delta_bytes, layer_bytes }
@@ -133,7 +125,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         }),
         certificate_failure,
         clock_seconds_ahead,
-        fetches: fetches.into_iter().take(MAX_FETCHES).filter_map(fetch).collect(),
+        fetches: fetches.into_iter().take(MAX_FETCHES).filter_map(fetch_from_wire).collect(),
         deltas: DeltaSavings { received, sent },
         network: NetworkReport {
             reached: reached.into_iter().take(MAX_PROBED_NODES).filter_map(NodeId::new).collect(),
@@ -161,6 +153,15 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
             })
             .collect(),
     }
+}
+
+fn fetch_from_wire(fetch: wire::RunningFetch) -> Option<RunningFetch> {
+    Some(RunningFetch {
+        digest: Digest::from_bytes(&fetch.digest)?,
+        size_bytes: fetch.size_bytes,
+        received_bytes: fetch.received_bytes,
+        from: fetch.from.into_iter().filter_map(NodeId::new).collect(),
+    })
 }
 
 fn fault_to_wire((node, fault): (NodeId, Reachability)) -> wire::NetworkFault {

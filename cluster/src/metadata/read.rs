@@ -129,6 +129,10 @@ async fn confirm_with_leader(
     leader: &Member,
     deadline: Instant,
 ) -> Option<ReadIndexResult> {
+    // An index says nothing about the entries below it. Only the node that an edge follows checks that the cluster has them.
+    if group.transport.edge_contact.source().is_none() && group.state.is_edge(group.node) {
+        return None;
+    }
     let timeout = deadline.saturating_duration_since(Instant::now()).min(READ_INDEX_TIMEOUT);
     let reply = group.call_leader(leader, RequestKind::ReadIndex(wire::ReadIndex {}), timeout).await;
     let Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full, entry })) = reply else { return None };

@@ -131,7 +131,10 @@ impl EdgeLogSender {
             .wait_ms
             .map_or(LEARNER_HEARTBEAT_INTERVAL, |ms| Duration::from_millis(ms.into()).min(MAX_WAIT));
         let base = self.usable_base(after, request.log_time_ms).await?;
-        let waiting = self.edge_progress.record(edge, base.map_or(0, |after| after.index), wait);
+        // An edge that is ahead of this node may have entries that the cluster lost, in place of the next ones.
+        let is_ahead = base > *self.state.apply_notifier.applied().borrow();
+        let waiting =
+            (!is_ahead).then(|| self.edge_progress.record(edge, base.map_or(0, |after| after.index), wait));
         self.wait_for_entries(after, arrived + wait).await;
         drop(waiting);
         let (waited, mut confirmation) = (arrived.elapsed(), None);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id};
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
 use tests::server::shoal_binary;
 use tests::{Server, ServerOptions, wait_until};
 
@@ -126,10 +126,18 @@ fn edges_take_the_state_of_a_single_node_that_was_rolled_back() {
     // Both starts from this disk get the same term, so their entries have the same ids.
     node.kill();
     node.restart();
-    node.root().push_image(REPOSITORY, "lost");
+    // The node needs as many entries to overtake the edges.
+    (0..10).for_each(|_| drop(node.root().push_image(REPOSITORY, "lost")));
     edges.iter().for_each(|edge| wait_for_tags(edge, &["first", "lost"]));
     roll_back(node);
     node.restart();
+    wait_until_writable(node);
+    for edge in &edges {
+        edge.root().get(format!("/v2/{REPOSITORY}/tags/list")).send().assert_status(503);
+    }
+    let recall =
+        run_shoal(node, &["recall", "add", &format!("{REPOSITORY}:first"), "--reason", "bad", "--yes"]);
+    assert_eq!(recall.status.code(), Some(4), "the edges have not confirmed it: {recall:?}");
     node.root().push_image(REPOSITORY, "new");
     for edge in &edges {
         wait_until("the edge to follow again", CLUSTER_TIMEOUT, || {
