@@ -253,6 +253,8 @@ fn a_folder_is_a_package_if_node_modules_links_to_it() {
     let with = |link: &str, target: &str| seen(&[folders.clone(), symlink(link, target)]);
     assert_eq!(with("app/node_modules/a", "../vendor/a"), ["a 1.0.0"]);
     assert_eq!(with("app/node_modules/@x/a/package.json", "/app/vendor/a/package.json"), ["a 1.0.0"]);
+    assert_eq!(with("app/node_modules", "vendor"), ["a 1.0.0"]);
+    assert_eq!(with("app/node_modules/@x", "/app/vendor"), ["a 1.0.0"]);
     assert_eq!(with("app/node_modules/b", "../template"), ["? app/template/package.json"]);
     assert!(with("app/node_modules/ours", "../ours").is_empty() && with("app/a", "vendor/a").is_empty());
     let lock = br#"{"packages": {"node_modules/bundled": {"version": "2.0.0"}}}"#;

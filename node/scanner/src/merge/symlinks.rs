@@ -9,7 +9,7 @@ use super::visible::{VisibleFiles, without_usr};
 use crate::inventory::{FileLink, LayerInventory, has_below};
 use crate::language::PackageFileKind;
 use crate::system::{self, SystemFile};
-use crate::{Limits, evidence, file_kind};
+use crate::{Limits, evidence, file_kind, path};
 
 impl VisibleFiles<'_> {
     fn symlinks(&self) -> impl Iterator<Item = &String> {
@@ -21,12 +21,22 @@ impl VisibleFiles<'_> {
     /// Forgets each `package.json` outside `node_modules`, unless a link installs it there, as `npm install ./folder` does.
     pub(super) fn remove_unlinked_packages(&mut self) {
         let is = |path: &str, kind| evidence::by_name(path, &Limits::default()) == Some(kind);
-        let names = self.symlinks().flat_map(|link| [link.clone(), format!("{link}/package.json")]);
-        let linked: BTreeSet<String> = names
-            .filter(|name| is(name, PackageFileKind::Npm))
-            .filter_map(|name| self.resolve(&name))
-            .collect();
-        self.files.retain(|path, _| !is(path, PackageFileKind::NpmFolder) || linked.contains(path));
+        let targets = |rest: &str| -> BTreeSet<String> {
+            let links = self.symlinks().filter(|link| is(&format!("{link}{rest}"), PackageFileKind::Npm));
+            links.filter_map(|link| self.resolve(link)).collect()
+        };
+        // A link can stand for the file, its package, or a folder of packages.
+        let [files, packages, modules] = ["", "/package.json", "/any/package.json"].map(targets);
+        let is_linked = |file: &str| {
+            let package = path::split(file).0;
+            let parent = path::split(package).0;
+            let (above, scope) = path::split(parent);
+            files.contains(file)
+                || packages.contains(package)
+                || modules.contains(parent)
+                || (scope.starts_with('@') && modules.contains(above))
+        };
+        self.files.retain(|path, _| !is(path, PackageFileKind::NpmFolder) || is_linked(path));
     }
 
     /// Returns the links that have the name of a file with packages, but whose target was not read as such a file.
