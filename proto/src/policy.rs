@@ -10,7 +10,7 @@
 pub mod action;
 pub mod condition;
 mod error;
-mod glob;
+pub(crate) mod glob;
 pub mod key;
 pub mod pattern;
 pub mod principal;

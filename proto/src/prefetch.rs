@@ -14,6 +14,7 @@ use crate::digest::Digest;
 use crate::identity::{NodeLabel, RegistryId};
 use crate::json_object::refuse_arrays;
 use crate::name::{Reference, RepositoryName, Tag};
+use crate::policy::glob::overlap;
 use crate::referrer::is_fallback_tag;
 use crate::repository_pattern::RepositoryPattern;
 use crate::settings::matches_wildcards;
@@ -73,6 +74,13 @@ impl ImageSelector {
 
     pub fn registry(&self) -> &RegistryId {
         self.repositories.registry()
+    }
+
+    /// Returns whether one of these repositories can contain matching images.
+    pub fn overlaps(&self, repositories: &RepositoryPattern) -> bool {
+        let own = &self.repositories;
+        own.registry() == repositories.registry()
+            && overlap(own.pattern().as_bytes(), repositories.pattern().as_bytes())
     }
 
     /// Returns whether this repository can contain matching images.

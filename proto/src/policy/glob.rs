@@ -55,7 +55,7 @@ pub(super) fn glob(pattern: &[u8], text: &[u8], case: Case) -> bool {
 }
 
 /// Returns whether some ASCII text matches both patterns. Takes the product of both lengths.
-pub(super) fn overlap(first: &[u8], second: &[u8]) -> bool {
+pub(crate) fn overlap(first: &[u8], second: &[u8]) -> bool {
     // `reached[at]`: some text leads to the current position in `first`, and to `at` in `second`.
     let mut reached = vec![false; second.len() + 1];
     reached[0] = true;

@@ -19,6 +19,12 @@ pub fn applies_to(images: &ImageSelector, rule: &Prefetch, node: NodeId, record:
         && percentile(images, node) < *percent
 }
 
+/// Like [`applies_to`], but false for a limited edge that may have none of the images.
+pub fn reaches(images: &ImageSelector, rule: &Prefetch, node: NodeId, record: &NodeRecord) -> bool {
+    applies_to(images, rule, node, record)
+        && (record.repositories.is_empty() || record.repositories.iter().any(|own| images.overlaps(own)))
+}
+
 /// Returns a number from 0 to 99, evenly distributed over the nodes. It depends on the images, too: otherwise all rules
 /// with a small percentage would select the same nodes.
 fn percentile(images: &ImageSelector, node: NodeId) -> u8 {
@@ -66,6 +72,22 @@ mod tests {
         let rule = Prefetch { nodes, ..Prefetch::default() };
         let is_selected = |id: &u64| applies_to(images, &rule, NodeId::new(*id).unwrap(), &record(*id));
         (1..=1000).filter(is_selected).collect()
+    }
+
+    #[test]
+    fn a_rule_reaches_a_limited_edge_only_if_that_may_have_some_of_its_images() {
+        let images: ImageSelector = "123456789012/home/team/*:v*".parse().unwrap();
+        for (limit, expected) in [("home/*/app", true), ("home/other/*", false), ("away/team/*", false)] {
+            let edge = NodeRecord {
+                repositories: vec![format!("123456789012/{limit}").parse().unwrap()],
+                ..record(4)
+            };
+            assert_eq!(
+                reaches(&images, &Prefetch::default(), NodeId::new(4).unwrap(), &edge),
+                expected,
+                "{limit}"
+            );
+        }
     }
 
     #[test]

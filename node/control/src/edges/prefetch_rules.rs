@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use auth::actor::Actor;
 use cluster_core::access::Action;
-use cluster_core::plan::prefetch::applies_to;
+use cluster_core::plan::prefetch::reaches;
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
 use macros::boxed;
@@ -143,7 +143,7 @@ async fn rule_progress(
     let (reader, selector) = (control.metadata.read().await?, images.clone());
     let nodes: BTreeMap<NodeId, NodeRecord> = state::node::nodes(&reader)?
         .into_iter()
-        .filter(|(node, record)| applies_to(images, prefetch, *node, record))
+        .filter(|(node, record)| reaches(images, prefetch, *node, record))
         .collect();
     let recalls = control.store.recalls().clone();
     let blobs = tokio::task::spawn_blocking(move || blobs_of(&reader, &recalls, &selector)).await;

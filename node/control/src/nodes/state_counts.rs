@@ -2,7 +2,7 @@
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
 use cluster::Metadata;
-use cluster_core::plan::prefetch::applies_to;
+use cluster_core::plan::prefetch::reaches;
 use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteImport, SetAside};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
@@ -50,7 +50,7 @@ impl StateCounts {
         let nodes = state::node::nodes(&reader)?;
         let has_no_node = |PrefetchRule { images, prefetch, .. }: &PrefetchRule| {
             prefetch.is_active(now_ms)
-                && !nodes.iter().any(|(node, record)| applies_to(images, prefetch, *node, record))
+                && !nodes.iter().any(|(node, record)| reaches(images, prefetch, *node, record))
         };
         let without_nodes = prefetch::rules(&reader)?.into_iter().filter(has_no_node);
         Ok(Self {
