@@ -138,14 +138,8 @@ fn edges_take_the_state_of_a_single_node_that_was_rolled_back() {
     let recall =
         run_shoal(node, &["recall", "add", &format!("{REPOSITORY}:first"), "--reason", "bad", "--yes"]);
     assert_eq!(recall.status.code(), Some(4), "the edges have not confirmed it: {recall:?}");
-    node.root().push_image(REPOSITORY, "new");
-    for edge in &edges {
-        wait_until("the edge to follow again", CLUSTER_TIMEOUT, || {
-            wait_until_writable(node);
-            let answer = edge.root().get(format!("/v2/{REPOSITORY}/tags/list")).send();
-            answer.status == 200 && answer.strings("tags") == ["first", "new"]
-        });
-    }
+    (0..15).for_each(|_| drop(node.root().push_image(REPOSITORY, "new")));
+    edges.iter().for_each(|edge| wait_for_tags(edge, &["first", "new"]));
 }
 
 /// Deletes all tags from the state of a stopped node, as a bug or a damaged B-tree could.
