@@ -14,7 +14,7 @@ use crate::digest::Digest;
 use crate::identity::{NodeLabel, RegistryId};
 use crate::json_object::refuse_arrays;
 use crate::name::{Reference, RepositoryName, Tag};
-use crate::policy::glob::overlap;
+use crate::policy::glob::{overlap, with_stars};
 use crate::referrer::is_fallback_tag;
 use crate::repository_pattern::RepositoryPattern;
 use crate::settings::matches_wildcards;
@@ -80,7 +80,7 @@ impl ImageSelector {
     pub fn overlaps(&self, repositories: &RepositoryPattern) -> bool {
         let own = &self.repositories;
         own.registry() == repositories.registry()
-            && overlap(own.pattern().as_bytes(), repositories.pattern().as_bytes())
+            && overlap(&with_stars(own.pattern()), &with_stars(repositories.pattern()))
     }
 
     /// Returns whether this repository can contain matching images.

@@ -54,6 +54,11 @@ pub(super) fn glob(pattern: &[u8], text: &[u8], case: Case) -> bool {
     }
 }
 
+/// Returns the pattern for a text in which only `*` is a wildcard.
+pub(crate) fn with_stars(text: &str) -> Vec<u8> {
+    text.bytes().map(|byte| if byte == b'*' { ANY_CHARS } else { byte }).collect()
+}
+
 /// Returns whether some ASCII text matches both patterns. Takes the product of both lengths.
 pub(crate) fn overlap(first: &[u8], second: &[u8]) -> bool {
     // `reached[at]`: some text leads to the current position in `first`, and to `at` in `second`.

@@ -5,7 +5,7 @@
 //! wildcards nor other variables.
 
 use crate::arn::arn_parts;
-use crate::policy::glob::{ANY_CHAR, ANY_CHARS, glob, overlap};
+use crate::policy::glob::{ANY_CHAR, ANY_CHARS, glob, overlap, with_stars};
 use crate::policy::key::ConditionKey;
 use crate::text::shorten;
 
@@ -201,11 +201,7 @@ impl ArnPattern {
     /// variable without a value.
     pub fn matches_some(&self, [_, arns @ ..]: [&str; 6], lookup: &Lookup<'_>) -> bool {
         let Self::Parts(parts) = self else { return true };
-        parts.iter().zip(arns).all(|(pattern, text)| {
-            let other: Vec<u8> =
-                text.bytes().map(|byte| if byte == b'*' { ANY_CHARS } else { byte }).collect();
-            overlap(&pattern.widened(lookup), &other)
-        })
+        parts.iter().zip(arns).all(|(pattern, text)| overlap(&pattern.widened(lookup), &with_stars(text)))
     }
 
     /// Returns whether all of `arns` match, see [`ArnPattern::matches_some`]. In doubt, they do not.
