@@ -52,7 +52,8 @@ impl Repository {
             Operation::Retag(_, from, to)
                 if call.api == Api::Ecr && self.tags.get(&to) == Some(&self.tags[&from]) => {}
             Operation::Push(_, tag, image) => {
-                let is_new = !self.images.contains(&image) && !self.trash.contains_key(&image);
+                // The age that a backfill states is earlier than that of an image in the trash.
+                let is_new = !self.images.contains(&image);
                 self.put(tag, image);
                 if is_new && call.api == Api::OciBackfill {
                     self.first_pushed.insert(image, image as i32 - 10);
