@@ -134,7 +134,7 @@ impl NodeFacts {
         self.volume == VolumeState::Writable && self.can_append() && !self.lacks_room()
     }
 
-    /// Whether this node has room for new log entries. Without that, its vote counts for nothing.
+    /// Whether this node has room for new log entries. Without that, it cannot help to commit them.
     pub fn can_append(&self) -> bool {
         !matches!(self.metadata, MetadataState::DiskFull | MetadataState::LeftBehind)
     }

@@ -51,7 +51,7 @@ pub(crate) enum PackageFileKind {
     PythonArchive,
     /// `package.json` of a package below `node_modules`.
     Npm,
-    /// `package.json` elsewhere. It counts only if `node_modules` links to it, which another layer may do.
+    /// `package.json` elsewhere. Its package is listed only if `node_modules` links to it, which another layer may do.
     NpmFolder,
     NpmLock,
     YarnLock,
