@@ -8,7 +8,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::json;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::{Answer, CONFIG, MANIFEST_TYPE, manifest};
 
@@ -31,13 +31,19 @@ pub(super) struct Other {
     pub(super) seen: Arc<Mutex<Seen>>,
     /// Until it is set, the root works, and requests about items wait.
     pub(super) answer: watch::Sender<Option<Answer>>,
+    pub(super) asked_for_item: Arc<Notify>,
 }
 
 impl Other {
     pub(super) async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let other = Self { url, seen: Arc::default(), answer: watch::Sender::new(None) };
+        let other = Self {
+            url,
+            seen: Arc::default(),
+            answer: watch::Sender::new(None),
+            asked_for_item: Arc::default(),
+        };
         let shared = other.clone();
         let respond = move |method, uri, headers, body| shared.clone().respond(method, uri, headers, body);
         tokio::spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());
@@ -47,6 +53,9 @@ impl Other {
     async fn respond(self, method: Method, uri: Uri, headers: HeaderMap, body: Bytes) -> Response {
         let request = format!("{method} {uri} {}", String::from_utf8_lossy(&body));
         let item = ["one", "two"].into_iter().find(|item| request.contains(&format!("item-{item}")));
+        if item.is_some() {
+            self.asked_for_item.notify_one();
+        }
         let answer = *self
             .answer
             .subscribe()

@@ -125,6 +125,12 @@ impl Node<'_> {
     ) -> Option<String> {
         let other = Other::start().await;
         self.set_up(caller, &other.url).await;
+        if caller == "import" {
+            // Its job first finds out what the server is. It goes on if that is refused, which would add to the count.
+            tokio::time::timeout(TIMEOUT, other.asked_for_item.notified())
+                .await
+                .expect("a request for an item");
+        }
         other.answer.send_replace(Some(answer));
         let (began, mut round) = (Instant::now(), 0);
         loop {
