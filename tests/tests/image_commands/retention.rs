@@ -6,7 +6,7 @@ use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::console::{sign_in_at, submit};
 use tests::content::{descriptor, index, json_bytes, media_type};
-use tests::principal::write_file;
+use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy, write_file};
 use tests::signing_client::SigningClient;
 use tests::{Server, wait_until};
 
@@ -162,9 +162,17 @@ fn a_cache_keeps_the_images_that_were_used_last() {
         ],
     );
     let images = ["1", "2", "3"].map(|tag| upstream.root().push_image("app", tag));
-    for tag in ["1", "2", "3", "1"] {
-        node.root().get(format!("/v2/other/app/manifests/{tag}")).send().assert_status(200);
+    // A second pull within an hour may not be recorded, so the cache is filled by a user whose pulls never are.
+    let filler = create_user(&node, DEFAULT_ACCOUNT, "filler");
+    put_policy(&node, DEFAULT_ACCOUNT, "user/filler", "all", &allow("ecr:*", "*"));
+    let excluded = json!({"principalArn": format!("arn:aws:iam::{DEFAULT_ACCOUNT}:user/filler")});
+    SigningClient::new(&access_key(&node))
+        .call(node.host(), "RegisterPullTimeUpdateExclusion", &excluded)
+        .assert_status(200);
+    for tag in ["1", "2", "3"] {
+        filler.get(format!("/v2/other/app/manifests/{tag}")).send().assert_status(200);
     }
+    node.root().get("/v2/other/app/manifests/1").send().assert_status(200);
     clean(&node, "other/app", &["--keep-last", "2"]);
     upstream.kill();
     let trash = run(&node, &["image", "trash", "other/app"]);
