@@ -224,9 +224,8 @@ fn a_push_that_began_while_an_edge_was_cut_off_ends_when_it_is_linked() {
     let put = edge.root().put_manifest("team/app", "v1", media_type::IMAGE, &image.manifest);
     put.assert_status(201);
     assert_eq!(put.header("warning"), Some(STORED_LOCALLY_WARNING));
-    wait_until("the push to be delivered", CLUSTER_TIMEOUT, || {
-        tag(&cluster.nodes[0], "team/app", "v1").status == 200
-    });
+    // The cluster has the tag a moment earlier, while a new push would still go behind this one.
+    wait_until("the outbox to be empty", CLUSTER_TIMEOUT, || listed(&edge).is_empty());
     assert_pulled(&cluster.nodes[0], &image, "v1", None);
     // Now the edge is online, so new pushes go directly to the cluster.
     let next = edge.root().push_image("team/app", "v1");
