@@ -51,15 +51,19 @@ pub fn make_certificates_for(directory: &Path, names: &str) {
     make_private(&directory.join(KEY)).expect("permissions");
 }
 
-/// Returns a client configuration that trusts `authority` and offers `protocols` (ALPN).
-pub fn client_config(authority: &Path, protocols: &[&str]) -> ClientConfig {
+pub fn roots(authority: &Path) -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority).expect("a certificate")).expect("an authority");
+    roots
+}
+
+/// Returns a client configuration that trusts `authority` and offers `protocols` (ALPN).
+pub fn client_config(authority: &Path, protocols: &[&str]) -> ClientConfig {
     let provider = trust::provider();
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions");
-    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    let mut config = builder.with_root_certificates(roots(authority)).with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     config
 }

@@ -39,12 +39,8 @@ pub fn client_config(verifier: Arc<dyn ServerCertVerifier>) -> Option<ClientConf
 }
 
 /// Returns the cryptography of all TLS connections but those between nodes.
-#[expect(
-    deprecated,
-    reason = "ring lacks post-quantum key exchange; a change needs new figures for handshakes"
-)]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 fn signed_by(authorities: &[CertificateDer<'_>]) -> Option<Arc<WebPkiServerVerifier>> {

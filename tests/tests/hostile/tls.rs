@@ -5,10 +5,13 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use tests::content::unique_bytes;
 use tests::raw::Connection;
 use tests::registry::is_full_run;
-use tests::tls::{client_config, connect};
+use tests::tls::{client_config, connect, roots};
 use tests::{Server, ServerOptions, shared};
 
 /// Returns the node with TLS that these tests share.
@@ -82,6 +85,25 @@ fn old_and_foreign_handshakes_are_refused() {
         assert!(answer.len() <= 7 && (answer.is_empty() || answer[0] == 0x15), "{answer:?}");
     }
     assert_alive();
+}
+
+#[test]
+fn the_key_exchange_is_post_quantum_if_the_client_can_do_that() {
+    let negotiated = |groups: &[&'static dyn SupportedKxGroup]| {
+        let provider = CryptoProvider { kx_groups: groups.to_vec(), ..default_provider() };
+        let config = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_root_certificates(roots(&server().authority()))
+            .with_no_client_auth();
+        let mut connection = connect(server().host(), config).expect("a handshake");
+        connection.stream().conn.negotiated_key_exchange_group().expect("a group").name()
+    };
+    // Go's list, and so docker's. Without the first, rustls would choose P-384, which is the slowest.
+    assert_eq!(negotiated(&[X25519MLKEM768, X25519, SECP256R1, SECP384R1]), X25519MLKEM768.name());
+    for group in [X25519, SECP256R1, SECP384R1] {
+        assert_eq!(negotiated(&[group]), group.name());
+    }
 }
 
 #[test]

@@ -153,9 +153,7 @@ impl Certificate {
 
     /// Returns the server configuration: TLS 1.2 and 1.3, HTTP/2 and HTTP/1.1 by ALPN, no early data.
     pub fn server_config(self: &Arc<Self>) -> Result<rustls::ServerConfig, rustls::Error> {
-        // Chosen explicitly: the peer crate brings in a second provider, so rustls has no default one.
-        let provider = trust::provider();
-        let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        let mut config = rustls::ServerConfig::builder_with_provider(trust::provider())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_cert_resolver(self.clone());
