@@ -90,7 +90,8 @@ impl User {
         let mut command = Command::new("/usr/bin/script");
         let path = format!("{}:{PATH}", self.stand_ins().display());
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LANG", "C.UTF-8");
-        command.env("SHOAL_BIN", shoal_binary()).current_dir(workspace());
+        // Not in the workspace: it has the data of a node if the developer has followed the README there.
+        command.env("SHOAL_BIN", shoal_binary()).current_dir(self.home.path());
         Terminal::open(command)
     }
 
