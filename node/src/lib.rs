@@ -73,7 +73,7 @@ enum Cluster {
 
 /// Runs the command that the arguments of this process name. `commit` is for `--version`.
 pub fn run(commit: &str) -> ExitCode {
-    let build = format!("commit {commit}, format level {}", cluster_core::format_level::NEWEST);
+    let build = format!("commit {commit}, format level {}", cluster_core::format_level::NEXT);
     let arguments: Arguments = match cli::parse(&build) {
         Ok(arguments) => arguments,
         Err(code) => return code,

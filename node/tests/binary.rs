@@ -10,6 +10,6 @@ fn the_program_prints_its_version_its_commit_and_its_format_level() {
     assert!(printed.starts_with(concat!("shoal ", env!("CARGO_PKG_VERSION"))), "{printed}");
     let build = printed.split_once(" (commit ").and_then(|(_, build)| build.split_once(", format level "));
     let (commit, level) = build.unwrap_or_else(|| panic!("{printed}"));
-    assert_eq!(level, format!("{})\n", cluster_core::format_level::NEWEST));
+    assert_eq!(level, format!("{})\n", cluster_core::format_level::NEXT));
     assert!(!commit.is_empty(), "{printed}");
 }

@@ -131,8 +131,8 @@ impl MaliciousPeer {
             capacity_bytes: 1 << 40,
             hosts: vec![self.peers.local_address().to_string()],
             release: "0.1.0".to_owned(),
-            oldest_level: cluster_core::format_level::OLDEST,
-            newest_level: cluster_core::format_level::NEWEST,
+            oldest_level: cluster_core::format_level::RELEASED,
+            newest_level: cluster_core::format_level::NEXT,
             incarnation: 1,
             clock_ms: 0,
         }

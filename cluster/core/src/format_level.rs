@@ -5,21 +5,22 @@
 //! support. A command of a later level is refused before it is written to the log, because older nodes would stop at
 //! such an entry. It is refused again when it is applied.
 //!
-//! Only apply knows the levels below [`FLOOR`], so that old logs and backups open. All other code may take the floor for
-//! granted: see [`crate::plan::floor`].
+//! Only apply knows the levels below [`RELEASED`], so that old logs and backups open. All other code takes that level for
+//! granted (see [`crate::plan::floor`]), and asks at most whether the cluster has [`NEXT`].
 
 use derive_more::Display;
 
 use crate::codec::{WireError, WireField};
 
+/// Level of the last release: the oldest one at which this program serves, and from which a rolling update works.
+pub const RELEASED: u32 = 26;
+/// Newest level that this program supports. All changes since the last release share it.
+pub const NEXT: u32 = 27;
+
+// The levels below are for apply alone.
+
 /// Oldest level whose data this release opens: that of the first release.
 pub const OLDEST: u32 = 6;
-/// Oldest level at which this release serves, and so the oldest one from which a rolling update works.
-pub const FLOOR: u32 = 18;
-/// Release of the level [`FLOOR`], through which older clusters can be updated without a stop.
-pub const FLOOR_RELEASE: &str = "c690ec37";
-/// Newest level that this release supports.
-pub const NEWEST: u32 = 26;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -122,8 +123,6 @@ pub const REPEATED_BUNDLES: u32 = 26;
 pub const MIRRORED_VERSIONS: u32 = 26;
 /// First level at which the events of a cleared repository name its indexes before their platforms.
 pub const INDEXES_FIRST: u32 = 26;
-/// First level at which an edge may request a scan.
-pub const SCANS_FOR_EDGES: u32 = 26;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 
@@ -138,7 +137,7 @@ pub struct SupportedLevels {
 }
 
 impl SupportedLevels {
-    pub const THIS_RELEASE: Self = Self { oldest: FLOOR, newest: NEWEST };
+    pub const THIS_RELEASE: Self = Self { oldest: RELEASED, newest: NEXT };
 
     /// Reads the range from a message. `None`: `oldest` is above `newest`.
     pub fn from_numbers(oldest: u32, newest: u32) -> Option<Self> {
@@ -329,7 +328,8 @@ mod tests {
     fn an_inverted_range_of_levels_is_refused() {
         assert_eq!(SupportedLevels::from_numbers(4, 3), None);
         // The first release stores 0 instead of its oldest level, but sends it to the node that lets it join.
-        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (18, 26))] {
+        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (RELEASED, NEXT))]
+        {
             assert_eq!(levels.to_wire(), numbers);
             assert_eq!(SupportedLevels::from_numbers(numbers.0, numbers.1), Some(levels));
             assert_eq!(SupportedLevels::from_numbers(levels.oldest, levels.newest), Some(levels));

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use cluster_core::command::{Batch, Command};
+use cluster_core::state;
 use cluster_core::state::rewind::MIN_REWIND_MS;
-use cluster_core::{format_level, state};
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::rt::WatchReceiver as _;
 use proto::wire::raft as wire;
@@ -158,8 +158,7 @@ async fn write_entry(
         Ok(time) => time,
         Err(error) => return all(error),
     };
-    let level = cluster_level(group).unwrap_or(format_level::OLDEST);
-    let batch = Batch::encode_commands(time_ms, &commands(proposals), level);
+    let batch = Batch::encode_commands(time_ms, &commands(proposals), cluster_level(group));
     let encoded = EncodedBatch::with_command_ids(batch, command_ids(proposals));
     let mut apply_starts = group.state.apply_notifier.apply_starts();
     let write = tokio::time::timeout_at(deadline, group.raft.client_write(encoded));
@@ -209,7 +208,7 @@ async fn entry_time(group: &RaftContext, deadline: Instant) -> Result<(u64, bool
 fn propose_request(group: &RaftContext, term: u64, proposals: &[Proposal]) -> wire::Propose {
     let commands = commands(proposals);
     wire::Propose {
-        batch: Batch::encode_commands(clock_ms(group).unwrap_or(0), &commands, format_level::OLDEST),
+        batch: Batch::encode_commands(clock_ms(group).unwrap_or(0), &commands, None),
         // One tick serves all ticks of the batch: the leader only has to read its clock after they were proposed.
         tick: commands.is_empty(),
         command_ids: command_ids(proposals),

@@ -41,7 +41,7 @@ async fn an_entry_of_a_newer_release_stops_the_node_and_is_never_skipped() {
     let mut newer = Batch { time_ms: 1, commands: Vec::new() }.encode();
     // The level is field 1, a varint, at the start of the message.
     assert_eq!(newer[..2], [8, 6]);
-    let level = u8::try_from(cluster_core::format_level::NEWEST + 1).unwrap();
+    let level = u8::try_from(cluster_core::format_level::NEXT + 1).unwrap();
     newer[1] = level;
     assert!(metadata.inner.group.raft.client_write(EncodedBatch(newer.into())).await.is_err());
     let refused = metadata.propose(renew()).await.unwrap_err();
@@ -133,8 +133,7 @@ async fn a_forwarded_command_waits_in_the_queue_as_long_as_one_of_the_leader() {
     use super::message::{self, ReplyKind, RequestKind};
     let dir = TempDir::new().unwrap();
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
-    let batch =
-        cluster_core::command::Batch::encode_commands(0, &[&renew()], cluster_core::format_level::OLDEST);
+    let batch = cluster_core::command::Batch::encode_commands(0, &[&renew()], None);
     let request = message::encode_request(RequestKind::Propose(proto::wire::raft::Propose {
         batch,
         ..Default::default()

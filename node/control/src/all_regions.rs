@@ -1,7 +1,7 @@
 //! Checks the changes of rules that apply in all regions of an account.
 
 use auth::actor::Actor;
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 
@@ -24,7 +24,6 @@ pub(crate) async fn authorize(
             "a rule for all regions is set in the default region: use --registry {account}/{default_region}"
         )));
     }
-    control.require_level(format_level::PATTERN_PROTECTIONS).await?;
     let unnamed =
         RegistryId { account: account.clone(), region: OTHER_REGIONS.parse().map_err(Error::invalid)? };
     let known = state::document::other_regions(&control.metadata.read_local()?, registry)?;

@@ -257,24 +257,6 @@ impl Control {
         }
     }
 
-    /// Fails unless all nodes support this format level.
-    async fn require_level(&self, level: u32) -> Result<()> {
-        let reader = self.metadata.read().await?;
-        let floor = cluster_core::state::cluster::floor(&reader)?;
-        let mut older = cluster_core::state::node::nodes(&reader)?;
-        older.retain(|(_, record)| (floor..level).contains(&record.levels.newest));
-        if older.is_empty() {
-            return Ok(());
-        }
-        let names: Vec<_> =
-            older.iter().take(10).map(|(node, record)| names::node_label(*node, record)).collect();
-        let more = if older.len() > names.len() { " and the others in `shoal status`" } else { "" };
-        Err(Error::Conflict(format!(
-            "some nodes run an older release: first update {}{more}",
-            names.join(", ")
-        )))
-    }
-
     /// Fails if this node was removed from the cluster.
     pub fn check_member(&self) -> Result<()> {
         self.node

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster::{Metadata, StateReader};
-use cluster_core::plan::floor::Answer;
 use cluster_core::record::NodeRecord;
 use cluster_core::{format_level, state};
 use futures::future::join_all;
@@ -120,17 +119,16 @@ impl AddressGossip {
         result
     }
 
-    /// Asks `node` which format level its release supports. Takes at most a second. Cancel safe.
+    /// Asks `node` for the newest format level that it supports. Takes at most a second. Cancel safe.
     #[boxed]
-    pub async fn ask_level(&self, node: NodeId) -> Answer {
-        let Some(address) = self.address_book.address(node) else { return Answer::Silent };
-        let reply =
-            self.peers.call(&address, Protocol::AddressGossip, self.hello(false), REPLY_TIMEOUT).await;
-        match reply.ok().and_then(|reply| wire::HelloReply::decode(reply.as_slice()).ok()) {
-            None => Answer::Silent,
-            Some(wire::HelloReply { newest_level: 0, .. }) => Answer::Older,
-            Some(reply) => Answer::Supports(reply.newest_level),
-        }
+    pub async fn ask_level(&self, node: NodeId) -> Option<u32> {
+        let address = self.address_book.address(node)?;
+        let reply = self
+            .peers
+            .call(&address, Protocol::AddressGossip, self.hello(false), REPLY_TIMEOUT)
+            .await
+            .ok()?;
+        Some(wire::HelloReply::decode(reply.as_slice()).ok()?.newest_level)
     }
 
     fn hello(&self, is_lost: bool) -> Vec<u8> {
@@ -212,7 +210,7 @@ fn reply_to(
         registered: record.map_or(0, |record| record.incarnation),
         heard: address_writer.latest_start(node).map_or(0, |start| start.incarnation),
         others,
-        newest_level: format_level::NEWEST,
+        newest_level: format_level::NEXT,
     })
 }
 

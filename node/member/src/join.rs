@@ -161,7 +161,6 @@ fn add_node(node: NodeId, key: PeerKey, request: &JoinRequest) -> Option<AddNode
             zone: zone.parse().ok()?,
             capacity_bytes: *capacity_bytes,
             release: release.clone(),
-            // The first release sends no levels.
             levels: SupportedLevels::from_numbers(request.oldest_level, request.newest_level)?,
         },
         region: region.parse().ok()?,

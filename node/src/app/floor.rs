@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use cluster::Metadata;
 use cluster_core::command::node::{DiskState, NodeInfo, UpdateNode};
 use cluster_core::command::{Command, NodeCommand};
-use cluster_core::format_level::{FLOOR, FLOOR_RELEASE, NEWEST, SupportedLevels};
+use cluster_core::format_level::{NEXT, RELEASED, SupportedLevels};
 use cluster_core::plan::floor::{FloorFacts, FloorStep, next_step};
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
@@ -27,7 +27,7 @@ const MAX_NAMES: usize = 10;
 /// itself, so it need not wait.
 pub(super) fn waiting_node(metadata: &Metadata, node: NodeId) -> Result<Option<NodeRecord>> {
     let reader = metadata.read_local()?;
-    let is_below = state::node::level(&reader)? < FLOOR;
+    let is_below = state::node::level(&reader)? < RELEASED;
     Ok(state::node::node(&reader, node)?.filter(|record| is_below && record.kind == NodeKind::Full))
 }
 
@@ -39,8 +39,8 @@ pub(super) async fn reach(gossip: &mut AddressGossip, reason: &WaitReason) -> Re
     let (metadata, own) = (gossip.metadata.clone(), gossip.address_book.this_node());
     let floor = state::cluster::floor(&metadata.read_local()?)?;
     ensure!(
-        floor <= NEWEST,
-        "the data has level {floor}, and this release supports up to {NEWEST}: run the newer release"
+        floor <= NEXT,
+        "the data has level {floor}, and this release supports up to {NEXT}: run the newer release"
     );
     while waiting_node(&metadata, own)?.is_some() {
         // Only members may call this node, and it may have learnt of some since it began.
@@ -66,17 +66,11 @@ pub(super) async fn reach(gossip: &mut AddressGossip, reason: &WaitReason) -> Re
                 tracing::info!(from = level, to = floor, "all full nodes are updated: raising the cluster's level");
                 propose(&metadata, NodeCommand::RaiseFloor { level: floor }, reason).await;
             }
-            FloorStep::Exit(older) => {
-                let is_behind = |(node, record): &&(NodeId, NodeRecord)| *node != own && record.levels.newest < FLOOR;
-                let behind = Vec::from_iter(nodes.iter().filter(is_behind).map(|(node, _)| *node));
-                bail!(
-                    "the cluster has level {level}, and this release works beside others only from level {FLOOR} on. \
-                     Either stop {}, and start all full nodes with this release, or first update {} to \
-                     {FLOOR_RELEASE}, one at a time. The earlier release can still start this node",
-                    names(&nodes, &older),
-                    names(&nodes, &behind)
-                )
-            }
+            FloorStep::Exit(older) => bail!(
+                "the cluster has level {level}, and this release works beside others only from level {RELEASED} on: \
+                 stop {}, and start all full nodes with this release. The earlier release can still start this node",
+                names(&nodes, &older)
+            ),
             FloorStep::Wait(silent) if silent.is_empty() => reason.set("it waits for a leader".to_owned()),
             FloorStep::Wait(silent) => reason.set(format!(
                 "the cluster has level {level}, so all its full nodes must start with this release; it waits for {}. \

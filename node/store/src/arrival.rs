@@ -8,8 +8,8 @@ use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Source, StorageClass};
+use cluster_core::state;
 use cluster_core::state::image::{Arriving, Extent, MAX_LEASE_MS, PUSH_HOLDER, gaps, whole};
-use cluster_core::{format_level, state};
 use futures::future::try_join_all;
 use macros::boxed;
 use proto::digest::Digest;
@@ -139,12 +139,9 @@ pub fn missing_parts_at(
 /// Keeps a manifest for a client that has found it, and so will not send it. False: it was deleted meanwhile.
 #[boxed]
 pub async fn lease_for_push(store: &Store, repository: &RepositoryId, digest: Digest) -> Result<bool> {
-    let (level, end_ms) = {
-        let reader = store.metadata.read_local()?;
-        (state::node::level(&reader)?, state::image::lease_end_ms(&reader, repository, &digest, PUSH_HOLDER)?)
-    };
+    let end_ms = state::image::lease_end_ms(&store.metadata.read_local()?, repository, &digest, PUSH_HOLDER)?;
     let is_recent = end_ms + RENEWAL_INTERVAL_MS > store.clock.now_ms() + MAX_LEASE_MS;
-    if is_recent || level < format_level::KEEPING || store.edge.is_some() {
+    if is_recent || store.edge.is_some() {
         return Ok(true);
     }
     let lease = ImageCommand::Lease {

@@ -58,7 +58,7 @@ pub async fn store_manifest(
         }
     };
     let result = put_result(store, repository, &digest, response)?;
-    // Apply reads only so much of a large index, and nothing before `format_level::KEEPING`.
+    // Apply reads only so much of a large index.
     if result.is_ok()
         && is_index
         && has_own_tag

@@ -4,7 +4,7 @@ use cluster_core::command::image::{ImageCommand, ImageRefusal, ImportImage, Push
 use cluster_core::command::{Author, Command, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestOrigin;
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use proto::digest::Digest;
 use proto::import::LastPull;
 
@@ -41,7 +41,6 @@ pub(crate) async fn put_command(
     put: ManifestPut,
     source: PutSource<'_>,
 ) -> Result<Command> {
-    let level = state::node::level(&store.metadata.read_local()?)?;
     let rules = match source {
         PutSource::Import { name, times } => {
             let platform = crate::configuration::platform(store, repository, &put.manifest).await;
@@ -78,7 +77,7 @@ pub(crate) async fn put_command(
         };
         origin = Some(ManifestOrigin { pushed_by: put.by.name.clone(), platform });
     }
-    let provenance = (level >= format_level::KEEPING).then(|| source.provenance(&put.by));
+    let provenance = Some(source.provenance(&put.by));
     Ok(ImageCommand::Put(PutImage { manifest: put.into_fields(repository, origin), rules, provenance })
         .into())
 }

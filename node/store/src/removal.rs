@@ -1,7 +1,5 @@
 //! The one way to remove an image or a tag, for every cause. Apply decides by the reasons to keep.
 
-mod level_18;
-
 use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::command::removal::{
@@ -10,7 +8,7 @@ use cluster_core::command::removal::{
 use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{ManifestRecord, RegistryDocument, Source};
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::import::Import;
@@ -48,9 +46,6 @@ pub fn keep_settings(reader: &StateReader, repository: &RepositoryId) -> Result<
 /// Returns the tags that mirrors with a number of newest versions select among those of the repository.
 fn mirrored_versions(reader: &StateReader, repository: &RepositoryId) -> Result<Vec<Tag>> {
     let mut selected = Vec::new();
-    if state::node::level(reader)? < format_level::MIRRORED_VERSIONS {
-        return Ok(selected);
-    }
     let imports =
         state::document::documents(reader, &repository.registry, RegistryDocument::Import, None, usize::MAX)?;
     for import in
@@ -112,31 +107,16 @@ async fn propose_removal(
     command: &RemoveImage,
     by: Option<&Author>,
 ) -> RefusableResult<Removed, ImageRefusal> {
-    if state::node::level(&store.metadata.read_local()?)? < format_level::KEEPING {
-        // A refusal may be due to a new level, which this node has not applied yet.
-        let result = level_18::remove(store, command, by).await?;
-        if result.is_ok() || state::node::level(&store.metadata.read().await?)? < format_level::KEEPING {
-            return Ok(result);
-        }
-    }
-    match propose_image_command(store, ImageCommand::Remove(command.clone()), by).await? {
-        Response::ImagesDeleted(removed) => Ok(Ok(removed)),
-        Response::ImageRefused(refusal) => Ok(Err(refusal)),
-        _ => Err(RegistryError::Unexpected),
-    }
-}
-
-async fn propose_image_command(
-    store: &Store,
-    command: ImageCommand,
-    by: Option<&Author>,
-) -> Result<Response> {
-    let command = Command::from(command);
+    let command = Command::from(ImageCommand::Remove(command.clone()));
     let command = match by {
         Some(by) => command.with_author(by),
         None => command,
     };
-    Ok(propose(store, command).await?)
+    match propose(store, command).await? {
+        Response::ImagesDeleted(removed) => Ok(Ok(removed)),
+        Response::ImageRefused(refusal) => Ok(Err(refusal)),
+        _ => Err(RegistryError::Unexpected),
+    }
 }
 
 /// Deletes a file or a report that the cluster has made itself, without an event.

@@ -7,7 +7,7 @@ use cluster_core::command::Command;
 use cluster_core::command::image::{AssignToCache, ImageCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{PendingTag, RegistryDocument, Source};
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
@@ -37,7 +37,7 @@ struct Unassigned {
     tags_of_others: u64,
 }
 
-/// Call this before the cache at `prefix` is added or removed. Content from before [`format_level::KEEPING`] names
+/// Call this before the cache at `prefix` is added or removed. Content from before level 19 names
 /// no cache, and would otherwise pass to the one that covers it next.
 #[boxed]
 pub async fn settle_cached_content(store: &Store, registry: &RegistryId, prefix: &DocumentId) -> Result<()> {
@@ -112,9 +112,6 @@ async fn unassigned(store: &Store, registry: &RegistryId, prefix: &DocumentId) -
     let (reader, registry, prefix) = (store.metadata().read().await?, registry.clone(), prefix.clone());
     let read = move || {
         let (mut found, mut after) = (Vec::new(), None::<String>);
-        if state::node::level(&reader)? < format_level::KEEPING {
-            return Ok(found);
-        }
         loop {
             let page = state::repository::repositories(&reader, &registry, after.as_deref(), PAGE_SIZE)?;
             for name in &page.items {

@@ -1,12 +1,9 @@
 //! Stores a fetched manifest or layer, in one log entry with the evictions that make room for it.
 
-mod level_20;
-
 use cluster_core::command::fetched::{Fetched, StoreFetched};
 use cluster_core::command::{ImageCommand, ImageRefusal, Response};
 use cluster_core::record::Source;
 use cluster_core::state::image::Addition;
-use cluster_core::{format_level, state};
 use proto::settings::Quota;
 use proto::upstream::Upstream;
 use store::Store;
@@ -22,29 +19,21 @@ pub(super) async fn store_fetched(store: &Store, upstream: &Upstream, content: F
     let (source, repository) = (Source::of_upstream(upstream), content.repository());
     let mut response = Response::ImageRefused(ImageRefusal::OverQuota(Quota::Bytes));
     for plans in 0..MAX_PLANS {
-        let (addition, level) = {
+        let addition = {
             let reader =
                 if plans == 0 { store.metadata().read_local()? } else { store.metadata().read().await? };
-            (Addition::of(&reader, &content)?, state::node::level(&reader)?)
+            Addition::of(&reader, &content)?
         };
-        let is_one_entry = level >= format_level::PENDING_TAGS;
-        let room = match plan_room(store, repository, &addition, is_one_entry).await? {
+        let room = match plan_room(store, repository, &addition, true).await? {
             Ok(room) => room,
             Err(quota) => return Ok(Response::ImageRefused(ImageRefusal::OverQuota(quota))),
         };
-        response = match room.named.filter(|_| is_one_entry) {
-            Some(evictions) => {
-                let command = StoreFetched { content: content.clone(), source: source.clone(), evictions };
-                propose(store, ImageCommand::StoreFetched(command).into()).await?
-            }
-            None if room.needed.is_empty() && !is_one_entry => {
-                level_20::store_separately(store, &source, content.clone(), level).await?
-            }
-            None => {
-                evict_all(store, room.needed).await?;
-                continue;
-            }
+        let Some(evictions) = room.named else {
+            evict_all(store, room.needed).await?;
+            continue;
         };
+        let command = StoreFetched { content: content.clone(), source: source.clone(), evictions };
+        response = propose(store, ImageCommand::StoreFetched(command).into()).await?;
         match response {
             Response::ImageRefused(ImageRefusal::OverQuota(quota)) if quota != Quota::Tags => {}
             Response::FetchedStored { evicted, generation } => {

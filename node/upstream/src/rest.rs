@@ -6,8 +6,8 @@ use std::time::Duration;
 use cluster_core::command::Condition;
 use cluster_core::command::fetched::Fetched;
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::fetch::{Download, Outcome, manifest_to_store, needs_of};
-use cluster_core::{format_level, state};
+use cluster_core::plan::fetch::{Download, Outcome, manifest_to_store};
+use cluster_core::state;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use macros::boxed;
@@ -163,7 +163,7 @@ async fn fetch_needed(
     if !needs.contains(&image) {
         fetch_layers(upstreams, repository, upstream, image).await?;
     }
-    // Usually the last layer has moved the tag. It has not during an update, or if apply could not tell.
+    // Usually the last layer has moved the tag. It has not if apply could not tell.
     if !needs.is_empty() && awaited().await.map_err(UpstreamError::from)?.is_some() {
         Run::new(upstreams, repository, upstream, &Reference::Tag(tag.clone()), ReadOptions::default())
             .finish()
@@ -175,16 +175,10 @@ async fn fetch_needed(
 /// Returns the manifests whose layers a tag waits for. `None`: it does not wait for this image.
 async fn awaited(store: &Store, id: &RepositoryId, tag: &Tag, image: Digest) -> Result<Option<Vec<Digest>>> {
     let reader = store.metadata().read().await?;
-    let former = state::tag::tag(&reader, id, tag)?.map(|record| record.digest);
-    let Some((manifest, content)) = state::image::parsed(&reader, id, &image)? else { return Ok(None) };
-    let platforms = match state::pending_tag::pending_tag(&reader, id, tag)? {
-        Some(pending) if pending.digest == image => pending.needs,
-        None if former != Some(image) && state::node::level(&reader)? < format_level::PENDING_TAGS => {
-            needs_of(&reader, id, index_entries(&content), former)?
-        }
-        _ => return Ok(None),
-    };
-    Ok(Some(if entries(&manifest).manifests.is_empty() { vec![image] } else { platforms }))
+    let Some((manifest, _)) = state::image::parsed(&reader, id, &image)? else { return Ok(None) };
+    let pending = state::pending_tag::pending_tag(&reader, id, tag)?;
+    let Some(pending) = pending.filter(|pending| pending.digest == image) else { return Ok(None) };
+    Ok(Some(if entries(&manifest).manifests.is_empty() { vec![image] } else { pending.needs }))
 }
 
 /// An incomplete image takes the place of a complete one only while it arrives. After that, each read asks upstream.

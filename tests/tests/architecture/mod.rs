@@ -145,9 +145,7 @@ fn nothing_removes_an_image_past_the_reasons_to_keep() {
         "ImageCommand::SetStorageClass",
     ];
     let mut wrong = Vec::new();
-    for (file, code) in
-        code_below("node").into_iter().filter(|(file, _)| !file.ends_with("removal/level_18.rs"))
-    {
+    for (file, code) in code_below("node") {
         // These make images active.
         let activates = file.ends_with("store/src/arrival.rs") || file.ends_with("images/batch.rs");
         let banned = OLDER[..OLDER.len() - usize::from(activates)].iter();
@@ -156,6 +154,34 @@ fn nothing_removes_an_image_past_the_reasons_to_keep() {
         );
     }
     assert!(wrong.is_empty(), "use `store::removal::remove`: {wrong:#?}");
+}
+
+#[test]
+fn only_apply_knows_the_levels_of_earlier_releases() {
+    const APPLY: [&str; 4] = ["command/", "record/", "state/", "format_level.rs"];
+    /// These keep a node from serving in a cluster below the level of the last release.
+    const FLOOR: [&str; 3] = ["plan/floor.rs", "app/floor.rs", "nodes/registration.rs"];
+    let levels = fs::read_to_string(tests::server::workspace().join("cluster/core/src/format_level.rs"));
+    let levels = levels.expect("a readable file");
+    let names = levels.lines().filter_map(|line| line.strip_prefix("pub const ")?.split_once(": u32"));
+    let names: Vec<_> = names.map(|(name, _)| name).filter(|name| *name != "NEXT").collect();
+    assert!(names.contains(&"RELEASED") && names.contains(&"KEEPING"), "{names:?}");
+    let mut wrong = Vec::new();
+    for (file, code) in ["cluster/core/src", "cluster/src", "node"].into_iter().flat_map(code_below) {
+        if APPLY.iter().any(|part| file.starts_with(&format!("cluster/core/src/{part}"))) {
+            continue;
+        }
+        let is_floor = FLOOR.iter().any(|floor| file.ends_with(floor));
+        let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
+        let named = words.filter(|word| names.contains(word) && !(is_floor && *word == "RELEASED"));
+        wrong.extend(named.filter(|_| code.contains("format_level")).map(|name| format!("{file}: {name}")));
+        let compares = |line: &&str| {
+            let rest = line.split_once("node::level(").and_then(|(_, call)| call.split_once(['<', '>', '=']));
+            rest.is_some_and(|(_, rest)| rest.trim_start_matches(['=', ' ']).starts_with(char::is_numeric))
+        };
+        wrong.extend(code.lines().filter(compares).map(|line| format!("{file}: {}", line.trim())));
+    }
+    assert!(wrong.is_empty(), "ask only whether the cluster has `format_level::NEXT`: {wrong:#?}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn an_upgrade_takes_needless_hashes_from_an_edge_and_encrypts_webhook_urls() {
     let full = start(Some(full_data), &["--peer-listen", &address]);
     let names_old_edge = || full.status()["problems"].to_string().contains("edge-releases");
     wait_until("the edge to be left behind", CLUSTER_TIMEOUT, names_old_edge);
-    assert_eq!(full.status()["level"], cluster_core::format_level::NEWEST);
+    assert_eq!(full.status()["level"], cluster_core::format_level::NEXT);
     let edge = start(Some(edge_data.clone()), &["--peers", &address]);
     wait_until("the edge to count again", CLUSTER_TIMEOUT, || !names_old_edge());
     wait_until("a hash to leave the edge", CLUSTER_TIMEOUT, || password_hashes(&edge_data).len() == 2);

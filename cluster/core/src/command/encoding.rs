@@ -45,12 +45,12 @@ impl Batch {
     /// can read every batch whose commands they know.
     pub fn encode(&self) -> Vec<u8> {
         let commands: Vec<_> = self.commands.iter().collect();
-        Self::encode_commands(self.time_ms, &commands, format_level::OLDEST)
+        Self::encode_commands(self.time_ms, &commands, None)
     }
 
-    /// Encodes a batch of these commands for the log of a cluster at `cluster_level`.
-    pub fn encode_commands(time_ms: u64, commands: &[&Command], cluster_level: u32) -> Vec<u8> {
-        let level = entry_level(commands.iter().copied(), cluster_level);
+    /// Encodes a batch of these commands for the log of a cluster at `cluster_level`, or else for another node.
+    pub fn encode_commands(time_ms: u64, commands: &[&Command], cluster_level: Option<u32>) -> Vec<u8> {
+        let level = entry_level(commands.iter().copied(), cluster_level.unwrap_or(format_level::OLDEST));
         let commands = commands.iter().map(|command| WireField::to_wire(*command)).collect();
         wire::Batch { level, time_ms, commands }.encode_to_vec()
     }

@@ -261,10 +261,10 @@ proptest! {
 #[test]
 fn another_level_or_kind_is_refused() {
     let newer =
-        wire::Batch { level: format_level::NEWEST + 1, time_ms: 1, commands: Vec::new() }.encode_to_vec();
+        wire::Batch { level: format_level::NEXT + 1, time_ms: 1, commands: Vec::new() }.encode_to_vec();
     assert!(matches!(Batch::decode(&newer), Err(DecodeError::UnsupportedLevel { .. })));
     assert!(matches!(Batch::decode(&[]), Err(DecodeError::UnsupportedLevel { found: 0, .. })));
-    let level = format_level::NEWEST;
+    let level = format_level::NEXT;
     let unknown = wire::Batch { level, time_ms: 1, commands: vec![wire::Command::default()] };
     assert!(matches!(Batch::decode(&unknown.encode_to_vec()), Err(DecodeError::UnknownCommand)));
     // Field 1000 of `Command`, a kind that no release has yet.
@@ -346,7 +346,7 @@ fn a_batch_has_the_level_of_its_newest_command() {
 #[test]
 fn a_release_below_the_level_of_the_cluster_cannot_read_its_entries() {
     let command = Command::RenewLease { digest: Digest::of(Algorithm::Sha256, b"{}") };
-    let bytes = Batch::encode_commands(1, &[&command], 18);
+    let bytes = Batch::encode_commands(1, &[&command], Some(18));
     let decode = |newest| Batch::decode_entry(SupportedLevels { oldest: 6, newest }, &bytes);
     assert_eq!(decode(18).unwrap().0, 18);
     assert!(matches!(decode(17), Err(DecodeError::UnsupportedLevel { found: 18, newest: 17 })));

@@ -1,4 +1,4 @@
-//! Decides what a full node does at its start if the cluster's level is below [`FLOOR`].
+//! Decides what a full node does at its start if the cluster's level is below [`RELEASED`].
 //!
 //! Such a node takes part in Raft, so that it learns the present level, but serves nobody and runs no job.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use proto::identity::NodeId;
 
-use crate::format_level::{FLOOR, NEWEST};
+use crate::format_level::{NEXT, RELEASED};
 
 /// The cluster, as a starting node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,17 +15,8 @@ pub struct FloorFacts {
     pub level_of_others: Option<u32>,
     /// Whether a leader has confirmed this node's state.
     pub is_current: bool,
-    /// The answer of each other full node.
-    pub answers: BTreeMap<NodeId, Answer>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
-    Silent,
-    /// Its release names no level, and cannot raise the floor.
-    Older,
-    /// The newest level of its release.
-    Supports(u32),
+    /// The newest level that each other full node supports. `None`: it does not answer.
+    pub answers: BTreeMap<NodeId, Option<u32>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,45 +32,47 @@ pub enum FloorStep {
 }
 
 pub fn next_step(facts: &FloorFacts) -> FloorStep {
-    let nodes_with = |answer: Answer| -> Vec<NodeId> {
-        facts.answers.iter().filter(|(_, found)| **found == answer).map(|(node, _)| *node).collect()
+    let nodes_with = |fits: fn(Option<u32>) -> bool| -> Vec<NodeId> {
+        facts.answers.iter().filter(|(_, answer)| fits(**answer)).map(|(node, _)| *node).collect()
     };
-    let (silent, older) = (nodes_with(Answer::Silent), nodes_with(Answer::Older));
+    let silent = nodes_with(|answer| answer.is_none());
+    let older = nodes_with(|answer| answer.is_some_and(|level| level < RELEASED));
     if !facts.is_current {
         // The others may have been updated while this node was stopped.
         FloorStep::Wait(silent)
-    } else if facts.level_of_others.is_none_or(|level| level >= FLOOR) {
+    } else if facts.level_of_others.is_none_or(|level| level >= RELEASED) {
         FloorStep::RecordRelease
     } else if !older.is_empty() {
         FloorStep::Exit(older)
     } else if !silent.is_empty() {
         FloorStep::Wait(silent)
     } else {
-        let level = |answer: &Answer| if let Answer::Supports(level) = answer { *level } else { NEWEST };
-        FloorStep::Raise(facts.answers.values().map(level).fold(NEWEST, u32::min))
+        FloorStep::Raise(facts.answers.values().flatten().copied().fold(NEXT, u32::min))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Answer::{Older, Silent, Supports};
     use super::FloorStep::{Exit, Raise, RecordRelease, Wait};
     use super::*;
 
     #[test]
     fn the_floor_rises_only_when_every_full_node_is_known_to_support_it() {
         let [second, third] = [2, 3].map(|node| NodeId::new(node).unwrap());
-        let new = Supports(NEWEST);
+        // Releases before level 20 answer with 0.
+        let (silent, older, new) = (None, Some(0), Some(NEXT));
         for (level_of_others, is_current, answers, step) in [
             (None, true, vec![], RecordRelease),
-            (Some(FLOOR), true, vec![Older, Silent], RecordRelease),
-            (Some(14), true, vec![Silent, Older], Exit(vec![third])),
-            (Some(14), false, vec![Silent, Older], Wait(vec![second])),
-            (Some(14), true, vec![Silent, new], Wait(vec![second])),
-            (Some(14), false, vec![new, new], Wait(vec![])),
-            (Some(14), true, vec![new, Supports(NEWEST + 1)], Raise(NEWEST)),
+            (Some(RELEASED), true, vec![Some(RELEASED), silent], RecordRelease),
+            (Some(18), true, vec![silent, older], Exit(vec![third])),
+            (Some(18), true, vec![new, Some(RELEASED - 1)], Exit(vec![third])),
+            (Some(18), false, vec![silent, older], Wait(vec![second])),
+            (Some(18), true, vec![silent, new], Wait(vec![second])),
+            (Some(18), false, vec![new, new], Wait(vec![])),
+            (Some(18), true, vec![new, Some(NEXT + 1)], Raise(NEXT)),
+            (Some(18), true, vec![new, Some(RELEASED)], Raise(RELEASED)),
             // Only edges are left.
-            (Some(14), true, vec![], Raise(NEWEST)),
+            (Some(18), true, vec![], Raise(NEXT)),
         ] {
             let answers = [second, third].into_iter().zip(answers).collect();
             let facts = FloorFacts { level_of_others, is_current, answers };

@@ -47,8 +47,8 @@ pub(super) struct ApplyContext {
 impl ApplyContext {
     /// Returns the context of an entry with all effects of this release.
     pub(super) const fn for_test(now_ms: u64, index: u64) -> Self {
-        use crate::format_level::NEWEST;
-        Self { now_ms, index, entry_level: NEWEST, cluster_level: NEWEST, has_room: false }
+        use crate::format_level::NEXT;
+        Self { now_ms, index, entry_level: NEXT, cluster_level: NEXT, has_room: false }
     }
 }
 

@@ -6,7 +6,6 @@ use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::document;
-use cluster_core::{format_level, state};
 use macros::boxed;
 use member::keyring::{KeyringError, MAX_KEYS};
 use member::secrets::SecretsError;
@@ -127,9 +126,7 @@ cluster_core::text_document!(RetiredKey, RetiredKey);
 /// Retires the oldest key that no secret needs, if the nodes can take no further one.
 async fn make_room(control: &Control) -> Result<()> {
     let held = control.store.outbound().secrets.key_numbers();
-    if held.len() < MAX_KEYS
-        || state::node::level(&control.metadata.read_local()?)? < format_level::RETIRED_KEYS
-    {
+    if held.len() < MAX_KEYS {
         return Ok(());
     }
     let needed: BTreeSet<u32> = all_secrets(control)?.iter().map(|stored| stored.secret.key_number).collect();

@@ -68,9 +68,6 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     if find(&documents, &prefix).await?.is_some() {
         return Err(rule_error(&prefix, CacheRuleError::Exists));
     }
-    if request.adopt {
-        control.require_level(cluster_core::format_level::TAG_ADOPTION).await?;
-    }
     let NewCache { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted, .. } = request;
     let options = CacheOptions { tag_ttl_seconds, allow, deny, cool_down_seconds, new_images, when_deleted };
     let plain = CacheRule { upstream_registry_url: request.upstream.clone(), ..CacheRule::default() };

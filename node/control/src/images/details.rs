@@ -152,7 +152,7 @@ fn kept_because(
 ) -> Result<Vec<String>> {
     let cause = if image.source().is_cache() { Cause::Eviction } else { Cause::Rule(Expiry::default()) };
     let settings = keep_settings(reader, repository)?;
-    let level = cluster_core::format_level::NEWEST;
+    let level = cluster_core::format_level::NEXT;
     let threat = Threat { repository, cause: &cause, removal: &Removal::Delete, settings: &settings, level };
     Ok(keep_reasons(reader, threat, digest)?.iter().map(ToString::to_string).collect())
 }

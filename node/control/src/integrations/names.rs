@@ -1,6 +1,5 @@
 //! Finds the webhook that a request means, among those that its caller manages.
 
-use cluster_core::format_level;
 use proto::grant::GrantPattern;
 use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
@@ -102,10 +101,5 @@ pub(super) async fn for_set(
     }
     // An administrator gives a webhook without a team to this one.
     let is_given = !manager.is_lead() && all.contains(&(name.clone(), None));
-    match manager.control.require_level(format_level::TEAM_RIGHTS).await {
-        Ok(()) if !is_given => new_id(name, &team, all),
-        // Older releases cannot manage a webhook whose id is not its name.
-        Ok(()) | Err(Error::Conflict(_)) => Ok(name.clone()),
-        Err(error) => Err(error),
-    }
+    if is_given { Ok(name.clone()) } else { new_id(name, &team, all) }
 }

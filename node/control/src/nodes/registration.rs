@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster::{Diverged, Metadata};
 use cluster_core::command::node::{DiskState, NodeInfo, UpdateNode};
 use cluster_core::command::{Command, NodeCommand, Response};
-use cluster_core::format_level::{FLOOR, SupportedLevels};
+use cluster_core::format_level::{RELEASED, SupportedLevels};
 use cluster_core::incarnation::{is_outdated, start_count};
 use cluster_core::state;
 use macros::boxed;
@@ -190,7 +190,7 @@ impl Registration {
             && state::node::level_without(&reader, self.node)
                 .ok()
                 .flatten()
-                .is_some_and(|level| level < FLOOR)
+                .is_some_and(|level| level < RELEASED)
     }
 
     fn is_replaced(&self, gossip: GossipResult) -> bool {

@@ -193,7 +193,6 @@ async fn authorize(
             "a public registry has no patterns for immutable tags: name a repository",
         ));
     }
-    control.require_level(cluster_core::format_level::PATTERN_PROTECTIONS).await?;
     let present =
         patterns::in_registry(&control.read().await?, &registry, KIND, |other| other == pattern.as_str())?;
     if for_all || present.iter().any(|rule| rule.registry == registry && rule.is_for_all_regions()) {

@@ -22,7 +22,6 @@ use std::time::{Duration, Instant};
 
 use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
-use cluster_core::format_level::SCANS_FOR_EDGES;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestRecord;
 use cluster_core::state::{self, Page};
@@ -239,7 +238,8 @@ async fn decide_and_remember(
 /// Requests scans that the gate needs, once the image's layers are here. The next pull retries failed requests.
 #[boxed]
 pub async fn scan_for_gate(store: &Store, repository: &RepositoryId, decision: &GateDecision) {
-    if decision.unscanned.is_empty() || !can_request_scans(store).unwrap_or(false) {
+    // A pull at an edge must not wait for a link that is down.
+    if decision.unscanned.is_empty() || store.edge().is_some_and(|edge| !edge.is_following()) {
         return;
     }
     let is_here = |image: &&Digest| is_complete(store, repository, image).unwrap_or(false);
@@ -255,12 +255,6 @@ pub async fn scan_for_gate(store: &Store, repository: &RepositoryId, decision: &
             tracing::warn!(%repository, digest = %image, reason = %error_chain(&error), "cannot request a scan");
         }
     }
-}
-
-/// A pull at an edge must not wait for a link that is down.
-fn can_request_scans(store: &Store) -> Result<bool> {
-    let Some(edge) = store.edge() else { return Ok(true) };
-    Ok(edge.is_following() && state::node::level(&store.metadata().read_local()?)? >= SCANS_FOR_EDGES)
 }
 
 /// Remembers the blobs of an image that passed. The client requests them next. Without this, each request would

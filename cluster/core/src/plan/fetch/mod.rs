@@ -21,7 +21,7 @@ use crate::state::{self, StateResult};
 use crate::view::View;
 pub use answers::{Answer, Answers, Download, Outcome, Reply};
 pub use request::{Fetcher, Freshness, Refusal, Request, Served, Step, follows_upstream, may_ask};
-pub use store::{manifest_to_store, needs_of};
+pub use store::manifest_to_store;
 
 /// Maximum number of steps of one read. Each waiting image can turn out to be deleted, and other fetches can take the room.
 pub const MAX_STEPS: usize = 64;

@@ -95,7 +95,7 @@ pub(super) fn with_tag<V: View>(
 }
 
 /// Returns the `entries` of an index without which a move of the tag from `former` would take a platform from clients.
-pub fn needs_of<V: View>(
+fn needs_of<V: View>(
     view: &V,
     id: &RepositoryId,
     entries: Vec<IndexEntry>,

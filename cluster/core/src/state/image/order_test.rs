@@ -90,7 +90,7 @@ fn delete(registry: usize, image: Digest) -> Command {
 impl World {
     fn new() -> Self {
         let mut world = Self { view: view(), time_ms: 0 };
-        restart(&mut world.view, format_level::NEWEST, 2);
+        restart(&mut world.view, format_level::NEXT, 2);
         for registry in 0..3 {
             let (settings, documents) = (RepositorySettings::default(), BTreeMap::new());
             let create = CreateRepository { repository: repository(registry), settings, documents };
@@ -100,7 +100,7 @@ impl World {
     }
 
     fn apply(&mut self, command: Command, author: Author) {
-        self.apply_at(format_level::NEWEST, command, author);
+        self.apply_at(format_level::NEXT, command, author);
     }
 
     fn apply_at(&mut self, level: u32, command: Command, author: Author) {

@@ -49,7 +49,7 @@ impl Planned {
 impl RemoveImage {
     /// Returns the removal as planners judge it.
     pub fn threat(&self) -> Threat<'_> {
-        self.threat_at(format_level::NEWEST)
+        self.threat_at(format_level::NEXT)
     }
 
     fn threat_at(&self, level: u32) -> Threat<'_> {

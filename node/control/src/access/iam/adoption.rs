@@ -83,10 +83,9 @@ pub(crate) async fn create_robot(
 ) -> Result<()> {
     let iam = IamRequest { control, actor: actor.clone(), account: account.clone() };
     let team = robot_owner::team_of_imported(&iam, &grants).await?;
-    let RobotOwner { owner, team, grants, .. } = robot_owner::of_new(&iam, None, team, grants).await?;
-    let policy = robot::policy(&iam, None, grants)
-        .await?
-        .ok_or_else(|| Error::invalid("the robot has no permissions"))?;
+    let RobotOwner { owner, team, grants, .. } = robot_owner::of_new(&iam, None, team, grants)?;
+    let policy =
+        robot::policy(&iam, None, grants)?.ok_or_else(|| Error::invalid("the robot has no permissions"))?;
     let (id, secret) = adopted(account, name, password);
     let secret_hash = Redacted(credentials(&secret).1);
     let command = CreateRobotToken {

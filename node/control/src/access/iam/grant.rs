@@ -6,9 +6,7 @@ use cluster::StateReader;
 use cluster::documents::Replacing;
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
-use cluster_core::format_level;
 use cluster_core::record::{Entity, EntityKind};
-use cluster_core::state::node::level;
 use cluster_core::state::principal::{account, policy, user};
 use cluster_core::state::registry_policy::policies_of;
 use proto::admin::iam::{
@@ -240,7 +238,6 @@ pub(super) async fn change_entity_policy(
     grant: &Grant,
     change: Change,
 ) -> IamResponse {
-    iam.require_known(grant.right).await?;
     let name: PolicyName = GRANTS_POLICY.parse().map_err(Error::invalid)?;
     for attempt in 0..MAX_ATTEMPTS {
         let before = read(iam, entity, &name).await?;
@@ -287,7 +284,6 @@ async fn change_registry_policy(
     let action = if change == Change::Grant { Ecr::PutRegistryPolicy } else { Ecr::DeleteRegistryPolicy };
     if let Grantee::Account(account) = to {
         iam.actor.require(action, &registry)?;
-        iam.require_known(grant.right).await?;
         if account::account(&iam.control.metadata.read().await?, account)?.is_none() {
             return Err(Error::NotFound("there is no such account"));
         }
@@ -303,7 +299,6 @@ async fn change_registry_policy(
     let places = match change {
         Change::Revoke if !existing.contains(grant) => return Err(not_granted(&existing, &iam.account)),
         Change::Revoke => vec![policy, grants],
-        Change::Grant if level(&reader)? < format_level::SEPARATE_GRANTS => vec![policy],
         Change::Grant => vec![grants],
     };
     drop(reader);

@@ -25,13 +25,12 @@ use auth::actor::Actor;
 use cluster::StateReader;
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::PrincipalCommand;
-use cluster_core::format_level;
 use cluster_core::record::{Entity, EntityKind, Owner};
 use cluster_core::state::principal::{group, role, user as user_state};
 use macros::boxed;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
 use proto::arn::EntityName;
-use proto::grant::{GrantPattern, Right};
+use proto::grant::GrantPattern;
 use proto::identity::{AccountId, RegistryId};
 use proto::policy::action::ActionName;
 use serde::Serialize;
@@ -149,7 +148,7 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
         C::UpdateAccessKey { user, id, is_active } => key::set(iam, user.as_deref(), &id, is_active).await,
         C::DeleteAccessKey { user, id } => key::delete(iam, user.as_deref(), &id).await,
         C::CreateRobotToken { user, team, name, policy, grants, ttl_seconds } => {
-            let owner = robot_owner::of_new(iam, user.as_deref(), team, grants).await?;
+            let owner = robot_owner::of_new(iam, user.as_deref(), team, grants)?;
             robot::create(iam, owner, name, policy, ttl_seconds).await
         }
         C::ReplaceRobotToken { user, team, id, grants, overlap_seconds, ttl_seconds } => {
@@ -182,15 +181,6 @@ impl IamRequest<'_> {
 
     fn delegation(&self) -> Result<Delegation<'_>> {
         Delegation::of(self.control, &self.actor, &self.account)
-    }
-
-    /// Fails if some nodes would ignore a grant of this right.
-    async fn require_known(&self, right: Right) -> Result<()> {
-        if right == Right::Delete {
-            self.control.require_level(format_level::TEAM_RIGHTS).await
-        } else {
-            Ok(())
-        }
     }
 
     /// Parses the name of a principal. A user can be named without its path, as at a login.

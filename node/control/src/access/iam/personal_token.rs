@@ -10,9 +10,9 @@ use cluster_core::access::Caller;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::CreatePersonalToken;
 use cluster_core::record::{Owner, Redacted};
+use cluster_core::state;
 use cluster_core::state::principal::robot_token;
 use cluster_core::state::principal::user;
-use cluster_core::{format_level, state};
 use macros::boxed;
 use proto::admin::iam::{RobotToken, RobotTokenInfo};
 
@@ -105,7 +105,6 @@ pub async fn create(
     let owner = owner(actor)?;
     actor.with_detail(&name).require_for_personal_tokens(named(CREATE_ACTION)?, owner.clone().into())?;
     control.refuse_on_edge()?;
-    control.require_level(format_level::PERSONAL_TOKENS).await?;
     // Otherwise the old log time of an idle cluster would shorten the token's lifetime.
     control.metadata.tick().await?;
     let reader = control.metadata.read().await?;

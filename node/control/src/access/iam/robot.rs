@@ -25,16 +25,13 @@ pub(super) const REVOKE_ACTION: &str = "shoal:RevokeRobotToken";
 pub(super) const MAX_TTL: u64 = 10 * 366 * 24 * 3600;
 
 /// Returns the policy that limits a token: the one in the request, or one made from `grants`.
-pub(super) async fn policy(
+pub(super) fn policy(
     iam: &IamRequest<'_>,
     policy: Option<String>,
     grants: Vec<RobotGrant>,
 ) -> Result<Option<String>> {
     if policy.is_some() && !grants.is_empty() {
         return Err(Error::invalid("a robot token has either a policy or grants"));
-    }
-    for grant in &grants {
-        iam.require_known(grant.right).await?;
     }
     grants.into_iter().try_fold(policy, |policy, RobotGrant { right, repositories }| {
         let grant = Grant { right, repositories, owner: iam.account.clone() };
@@ -87,7 +84,7 @@ pub(super) async fn create(
     given_policy: Option<String>,
     ttl_seconds: Option<u64>,
 ) -> IamResponse {
-    let policy = policy(iam, given_policy, grants).await?;
+    let policy = policy(iam, given_policy, grants)?;
     if name.is_empty() || name.chars().any(char::is_control) {
         return Err(Error::invalid("a robot token needs a name without control characters"));
     }
@@ -311,8 +308,8 @@ pub(super) async fn transfer(
         )));
     }
     let team = robot_owner::team_after_transfer(iam, &token, team, &grants)?;
-    robot_owner::authorize_for_team(iam, &team, &grants).await?;
-    let policy = policy(iam, None, grants).await?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
+    robot_owner::authorize_for_team(iam, &team, &grants)?;
+    let policy = policy(iam, None, grants)?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
     for id in with_replaced(iam, id_or_name, (id, &token))? {
         let (team, policy) = (team.clone(), policy.clone());
         iam.control.change_principal(PrincipalCommand::TransferRobotToken { id, team, policy }).await?;

@@ -2,7 +2,6 @@
 
 use auth::robot::format_id;
 use cluster_core::command::PrincipalCommand;
-use cluster_core::format_level;
 use cluster_core::record::RobotTokenRecord;
 use cluster_core::state::principal::robot_token::TokenId;
 use proto::admin::iam::{ReplacedRobotToken, RobotGrant};
@@ -26,7 +25,7 @@ pub(super) async fn replace(
     }
     let grants = robot_owner::grants_of(&old).unwrap_or_default();
     let owner = if let Some(team) = &old.team {
-        robot_owner::authorize_for_team(iam, team, &grants).await?;
+        robot_owner::authorize_for_team(iam, team, &grants)?;
         iam.owner(None)?
     } else {
         robot_owner::authorize_for_user(iam, &old.owner, &grants)?;
@@ -38,7 +37,6 @@ pub(super) async fn replace(
             "this token has been replaced already: name its successor, which `shoal robot list` shows",
         ));
     }
-    iam.control.require_level(format_level::ROBOT_REPLACEMENT).await?;
     let until_ms = match overlap_seconds {
         None | Some(0) => None,
         Some(seconds) if seconds <= MAX_OVERLAP_DAYS * 24 * 3600 => {

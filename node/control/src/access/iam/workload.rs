@@ -39,7 +39,6 @@ pub(super) async fn grant(iam: &IamRequest<'_>, request: WorkloadGrant) -> IamRe
     let WorkloadRequest { branch, environment, protected, .. } = &request.workload;
     let has_only_environment = environment.is_some() && branch.is_none() && !protected;
     let (workload, role, grant) = authorize(iam, request, Change::Grant)?;
-    iam.require_known(grant.right).await?;
     let provider = provider(iam, &workload).await?;
     let audience = provider.stored.audiences.first().cloned().ok_or_else(|| {
         Error::Conflict(format!(

@@ -48,9 +48,6 @@ fn images_users_and_access_keys_survive_the_loss_of_all_disks() {
         node.options_mut().binary = None;
         node.restart();
     }
-    cluster.wait_for_status("the new level", |status| {
-        if status["level"].as_u64() >= Some(17) { Ok(()) } else { Err(status.to_string()) }
-    });
     let (node, target) = (&cluster.nodes[0], Target::new(&server));
     let (key, signed) = (target.make_home(node), SigningClient::new(&access_key(node)));
     create_user(node, DEFAULT_ACCOUNT, "alice");
