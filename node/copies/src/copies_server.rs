@@ -63,7 +63,6 @@ impl CopyService {
         self.is_registered().then_some(()).ok_or("this start of the node is not registered yet")?;
         let is_for_push = request.staging_deadline_ms != NO_STAGING_DEADLINE;
         if is_for_push {
-            self.deadlines.note(&copy, request.staging_deadline_ms);
             self.catch_up(request.applied_index).await?;
         }
         // After the deadline the janitor may remove the copy at any time.

@@ -92,7 +92,6 @@ impl CopyService {
     /// too few receipts if the other nodes fail or make no progress. Cancel safe: they may still finish their copies.
     #[boxed]
     pub async fn collect_receipts(&self, copy: &BlobCopy, staging_deadline_ms: u64) -> Vec<Receipt> {
-        self.deadlines.note(copy, staging_deadline_ms);
         let Some(Candidates { layout, own, mut others, other_homes }) = self.candidates(&copy.digest) else {
             return Vec::new();
         };

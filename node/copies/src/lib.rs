@@ -12,7 +12,6 @@ pub mod exchange_server;
 pub mod holdings;
 pub mod hole_punching;
 pub mod push_traffic;
-pub mod receipt_deadlines;
 pub mod service;
 pub mod speculative_copy;
 mod stall;

@@ -18,7 +18,6 @@ use proto::identity::NodeId;
 use crate::bucket::HomeBucket;
 use crate::exchange::{Fetches, StoreSink};
 use crate::push_traffic::PushTraffic;
-use crate::receipt_deadlines::ReceiptDeadlines;
 
 /// Time between two checks whether any other node still has the blob.
 const HOLDER_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,7 +31,6 @@ pub struct CopyService {
     pub blobs: BlobStore,
     pub fetches: Fetches,
     pub pushes: Arc<PushTraffic>,
-    pub deadlines: Arc<ReceiptDeadlines>,
     /// Incarnation of this process.
     pub incarnation: u64,
 }

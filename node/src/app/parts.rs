@@ -108,7 +108,6 @@ impl NodeParts {
             )
             .with_producer(BucketProducer::new(holders)),
             pushes: Arc::default(),
-            deadlines: Arc::default(),
             incarnation: *incarnation,
         }
     }

@@ -3,17 +3,15 @@
 //! A file without a record belongs to an upload that crashed or is about to commit, or to a dropped generation. The
 //! janitor notes the log time at which it first saw the file. It deletes the file once an applied entry is later than
 //! that by more than the staging time: the deadline of any commit that could still name the file has then passed. If a
-//! record cannot be read, the file stays. Files in the outbox of an edge stay too, and those with an open receipt.
+//! record cannot be read, the file stays. Files in the outbox of an edge stay too.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use blobs::{BlobStore, Shard, StoredFile};
 use cluster::Metadata;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
-use copies::receipt_deadlines::ReceiptDeadlines;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
@@ -37,7 +35,6 @@ pub struct Janitor {
     metadata: Metadata,
     blobs: BlobStore,
     outbox: Option<Outbox>,
-    receipts: Arc<ReceiptDeadlines>,
     /// Files without a record, and the log time at which each was first seen.
     orphans: HashMap<(Digest, UploadId), u64>,
     round: u32,
@@ -68,7 +65,6 @@ impl PeriodicTask for Janitor {
         if expired > 0 {
             tracing::info!(expired, "idle uploads removed");
         }
-        self.prune_receipts().await?;
         let round = self.round;
         self.round = round.wrapping_add(1);
         match round % FILE_SCAN_EVERY {
@@ -81,16 +77,7 @@ impl PeriodicTask for Janitor {
 impl Janitor {
     pub fn new(node: NodeId, store: &Store) -> Self {
         let (metadata, blobs) = (store.metadata().clone(), store.blobs().clone());
-        let (outbox, receipts) = (store.outbox().cloned(), Arc::clone(&store.copies().deadlines));
-        Self { node, metadata, blobs, outbox, receipts, orphans: HashMap::new(), round: 0 }
-    }
-
-    async fn prune_receipts(&self) -> Result<(), RegistryError> {
-        let (now, reader) = (self.metadata.applied_log_time()?, self.metadata.read_local()?);
-        let receipts = Arc::clone(&self.receipts);
-        let is_committed = move |digest: &Digest| matches!(state::blob::blob(&reader, digest), Ok(Some(_)));
-        let pruned = tokio::task::spawn_blocking(move || receipts.prune(now, is_committed));
-        pruned.await.map_err(|_| RegistryError::Unexpected)
+        Self { node, metadata, blobs, outbox: store.outbox().cloned(), orphans: HashMap::new(), round: 0 }
     }
 
     async fn scan_files(&mut self) -> Result<(), RegistryError> {
@@ -165,7 +152,7 @@ impl Janitor {
         {
             return Ok(false);
         }
-        if !is_staging_over(first_seen, now) || self.receipts.is_open(*digest, generation, now) {
+        if !is_staging_over(first_seen, now) {
             return Ok(true);
         }
         self.blobs.remove(digest, generation).await?;
