@@ -15,8 +15,6 @@ pub enum TransportState {
 pub struct Reachability {
     pub udp: TransportState,
     pub tcp: TransportState,
-    /// The other node runs a release that cannot use one transport in place of the other.
-    pub needs_both: bool,
 }
 
 impl Reachability {
@@ -31,7 +29,6 @@ impl Reachability {
 
     /// Whether the nodes can exchange both calls and blobs.
     pub fn is_usable(self) -> bool {
-        let one_works = self.udp == TransportState::Works || self.tcp == TransportState::Works;
-        !self.has_fault() || (one_works && !self.needs_both)
+        self.udp == TransportState::Works || self.tcp == TransportState::Works
     }
 }

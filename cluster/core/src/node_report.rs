@@ -20,7 +20,7 @@ const SAMPLE_INTERVAL_MS: u64 = 10 * 60 * 1000;
 /// Shortest time from which a rate is computed. After a start, a single large push says nothing about the day.
 const MIN_HISTORY_MS: u64 = 60 * 60 * 1000;
 
-/// Report of a node. The default is that of the first release, which reports nothing.
+/// Report of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
     pub disk: Option<DiskReport>,

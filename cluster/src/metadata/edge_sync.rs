@@ -39,8 +39,7 @@ impl Metadata {
         self.inner.group.transport.edge_contact.source()
     }
 
-    /// Returns the last time at which a reply with entries has shown the state of this edge to be current. Older releases
-    /// do not show that.
+    /// Returns the last time at which a reply with entries has shown the state of this edge to be current.
     pub fn confirmed_at(&self) -> Option<Instant> {
         self.inner.group.transport.edge_contact.confirmed_at()
     }

@@ -170,7 +170,7 @@ fn fault_to_wire((node, fault): (NodeId, Reachability)) -> wire::NetworkFault {
         TransportState::DropsLargePackets => wire::TransportState::DropsLargePackets,
         TransportState::Silent => wire::TransportState::Silent,
     });
-    wire::NetworkFault { node: node.get(), udp: udp.into(), tcp: tcp.into(), needs_both: fault.needs_both }
+    wire::NetworkFault { node: node.get(), udp: udp.into(), tcp: tcp.into() }
 }
 
 fn fault_from_wire(fault: wire::NetworkFault) -> Option<(NodeId, Reachability)> {
@@ -179,7 +179,7 @@ fn fault_from_wire(fault: wire::NetworkFault) -> Option<(NodeId, Reachability)> 
         wire::TransportState::DropsLargePackets => TransportState::DropsLargePackets,
         wire::TransportState::Silent => TransportState::Silent,
     });
-    let reachability = Reachability { udp, tcp, needs_both: fault.needs_both };
+    let reachability = Reachability { udp, tcp };
     reachability.has_fault().then_some((NodeId::new(fault.node)?, reachability))
 }
 
@@ -192,11 +192,7 @@ mod tests {
     #[test]
     fn a_report_arrives_as_it_was_sent() {
         let other = NodeId::new(7).unwrap();
-        let fault = Reachability {
-            udp: TransportState::Silent,
-            tcp: TransportState::DropsLargePackets,
-            needs_both: true,
-        };
+        let fault = Reachability { udp: TransportState::Silent, tcp: TransportState::DropsLargePackets };
         let report = NodeReport {
             cannot_store: true,
             cannot_append: true,

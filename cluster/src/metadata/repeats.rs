@@ -33,7 +33,7 @@ impl AcceptedRequests {
 
     /// Records the request. Returns false if it may have been accepted before.
     pub(super) fn accept(&self, request: &Propose, now: Instant) -> bool {
-        // Older releases send no id, and repeat nothing.
+        // The relayed request of an edge has no id, and is never repeated.
         if request.id == 0 {
             return !request.is_repeat;
         }

@@ -138,7 +138,7 @@ impl EdgeLogSender {
         self.wait_for_entries(after, arrived + wait).await;
         drop(waiting);
         let (waited, mut confirmation) = (arrived.elapsed(), None);
-        if request.wait_ms.is_some() && waited >= wait.min(LEARNER_HEARTBEAT_INTERVAL) {
+        if waited >= wait.min(LEARNER_HEARTBEAT_INTERVAL) {
             let after_ms = u32::try_from(waited.as_millis()).unwrap_or(0);
             confirmation = Some(wire::Confirmation { index: confirm.await.ok_or(NO_LEADER)?, after_ms });
         }

@@ -1,15 +1,10 @@
 //! Progress and disk state of the other members. openraft gives the network no access to its own records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use crate::storage::{LogId, Vote};
-
-/// Time for which a node that refused the leadership is not asked again. Each refusal costs an election.
-const REFUSAL_TTL: Duration = Duration::from_secs(600);
 
 /// Clones share the records.
 #[derive(Clone, Debug, Default)]
@@ -22,8 +17,6 @@ struct Records {
     confirmed: BTreeMap<u64, (Vote, Option<LogId>)>,
     with_lost_entries: BTreeSet<u64>,
     with_low_disk: BTreeSet<u64>,
-    /// When each node refused the leadership for lack of space, although its replies did not say so.
-    refused_at: BTreeMap<u64, Instant>,
 }
 
 impl Records {
@@ -79,34 +72,7 @@ impl Followers {
         });
     }
 
-    /// An older release tells of its nearly full disk only by refusing the leadership.
-    pub(super) fn record_refusal_for_space(&self, node: u64) {
-        if !self.has_low_disk(node) {
-            self.0.send_modify(|records| _ = records.refused_at.insert(node, Instant::now()));
-        }
-    }
-
     pub(crate) fn has_low_disk(&self, node: u64) -> bool {
-        let records = self.0.borrow();
-        records.with_low_disk.contains(&node)
-            || records.refused_at.get(&node).is_some_and(|at| at.elapsed() < REFUSAL_TTL)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_refusal_counts_for_a_while_unless_the_node_reports_its_disk() {
-        let (followers, older, newer) = (Followers::default(), 1, 2);
-        for node in [older, newer] {
-            followers.record_disk(node, node == newer);
-            followers.record_refusal_for_space(node);
-            followers.record_disk(node, false);
-        }
-        assert!(followers.has_low_disk(older) && !followers.has_low_disk(newer));
-        tokio::time::advance(REFUSAL_TTL).await;
-        assert!(!followers.has_low_disk(older));
+        self.0.borrow().with_low_disk.contains(&node)
     }
 }

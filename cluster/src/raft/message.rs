@@ -170,18 +170,10 @@ pub(crate) fn ballot_to_wire(request: &VoteRequest<TypeConfig>) -> wire::Ballot 
     }
 }
 
-/// `own_vote`: that of this node. An older release does not name the leader that handed over, which is the one of the
-/// term before the ballot.
-pub(crate) fn ballot_from_wire(
-    ballot: wire::Ballot,
-    own_vote: Option<Vote>,
-) -> Option<VoteRequest<TypeConfig>> {
+pub(crate) fn ballot_from_wire(ballot: wire::Ballot) -> Option<VoteRequest<TypeConfig>> {
     let vote = vote_from_wire(ballot.vote?).filter(|vote| !vote.committed)?;
-    let former_leader = match ballot.former_leader {
-        Some(former) => Some(vote_from_wire(former)?),
-        None => own_vote.filter(|own| own.leader_id.term + 1 == vote.leader_id.term),
-    };
-    let leadership_transfer_from = former_leader.filter(|_| ballot.handed_over);
+    let leadership_transfer_from =
+        ballot.former_leader.filter(|_| ballot.handed_over).and_then(vote_from_wire);
     Some(VoteRequest { vote, last_log_id: optional_log_id(ballot.last)?, leadership_transfer_from })
 }
 
@@ -241,20 +233,6 @@ pub(super) fn optional_log_id(log_id: Option<wire::LogId>) -> Option<Option<LogI
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_ballot_of_an_older_release_ends_only_the_lease_of_the_term_before() {
-        let (leader, later) = (Vote::new_committed(4, 1), Vote::new_committed(5, 1));
-        let request =
-            VoteRequest { leadership_transfer_from: Some(leader), ..VoteRequest::new(Vote::new(5, 2), None) };
-        let former = |ballot, own| ballot_from_wire(ballot, Some(own)).unwrap().leadership_transfer_from;
-        let ballot = ballot_to_wire(&request);
-        assert!(ballot.handed_over, "older releases read only the flag");
-        assert_eq!(former(ballot, later), Some(leader));
-        let old = wire::Ballot { former_leader: None, ..ballot };
-        assert_eq!((former(old, leader), former(old, later)), (Some(leader), None));
-        assert_eq!(former(wire::Ballot { handed_over: false, ..old }, leader), None);
-    }
 
     #[test]
     fn positions_of_a_later_leader_than_the_sender_are_refused() {

@@ -19,7 +19,6 @@ use super::call::{CallError, call};
 use super::config::{LEADER_LEASE, REQUEST_TIMEOUT};
 use super::heartbeat::HeartbeatSender;
 use super::message::{self, ReplyKind, RequestKind};
-use super::request_handler::LOW_DISK;
 use super::transport::{Member, TransportError, TransportHandle};
 use super::{replication, snapshot_sender};
 use crate::storage::{OutgoingSnapshot, Snapshot, StateSnapshot, Storable as _, TypeConfig, Vote};
@@ -142,9 +141,6 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let kind = RequestKind::StandForElection(wire::StandForElection { vote: Some(vote.to_wire()) });
         call(transport, &to, kind, REQUEST_TIMEOUT).await.inspect_err(|error| {
             tracing::warn!(node.id = %to.node, %error, "could not transfer the leadership");
-            if matches!(error, CallError::Refused(reason) if reason == LOW_DISK) {
-                transport.followers.record_refusal_for_space(self.id);
-            }
         })?;
         Ok(Ok(()))
     }

@@ -35,8 +35,7 @@ const INVALID_REQUEST: &str = "the request is invalid";
 const WRONG_SENDER: &str = "the request names another node as its sender";
 const SENDER_IS_EDGE: &str = "an edge neither leads nor votes";
 const UNSUPPORTED_ENTRY: &str = "the release of this node does not support an entry";
-/// Leaders compare this text, also from older releases.
-pub(super) const LOW_DISK: &str = "the disk of this node is nearly full";
+const LOW_DISK: &str = "the disk of this node is nearly full";
 const STUCK_DISK: &str = "the disk of this node is full or does not respond";
 const RAFT_STOPPED: &str = "this node is stopping or its storage failed";
 
@@ -68,12 +67,11 @@ impl RaftRequestHandler {
                 self.append(raft, from, request).await
             }
             RequestKind::Vote(ballot) => {
-                let request =
-                    message::ballot_from_wire(ballot, self.state.log.vote()).ok_or(INVALID_REQUEST)?;
+                let request = message::ballot_from_wire(ballot).ok_or(INVALID_REQUEST)?;
                 self.vote(raft, from, request).await
             }
             RequestKind::PreVote(ballot) => {
-                let request = message::ballot_from_wire(ballot, None).ok_or(INVALID_REQUEST)?;
+                let request = message::ballot_from_wire(ballot).ok_or(INVALID_REQUEST)?;
                 self.pre_vote(raft, from, request).await
             }
             RequestKind::SnapshotChunk(chunk) => {

@@ -27,7 +27,7 @@ impl Transport for OnlyVotes {
         let reply = match message::decode_request(&sent).unwrap().0 {
             RequestKind::PreVote(_) => ReplyKind::PreVote(wire::PreVoteReply { would_grant: true }),
             RequestKind::Vote(ballot) => {
-                let vote = message::ballot_from_wire(ballot, None).unwrap().vote;
+                let vote = message::ballot_from_wire(ballot).unwrap().vote;
                 ReplyKind::Vote(message::ballot_reply_to_wire(&VoteResponse::new(vote, None, true)))
             }
             _ => return Err(TransportError::Unreachable),

@@ -253,11 +253,7 @@ async fn serve_stream(router: Router, stream: ByteStream) {
 fn parse_client(headers: &HeaderMap) -> Option<RequestContext> {
     let (scheme, remote) = headers.get(CLIENT_HEADER)?.to_str().ok()?.split_once(' ')?;
     let remote: SocketAddr = remote.parse().ok()?;
-    // Nodes of older releases send no id.
-    let request_id = headers
-        .get(ID_HEADER)
-        .and_then(|id| RequestId::parse(id.to_str().ok()?))
-        .unwrap_or_else(RequestId::next);
+    let request_id = RequestId::parse(headers.get(ID_HEADER)?.to_str().ok()?)?;
     Some(RequestContext { remote, tls: scheme == "https", frames: None, request_id })
 }
 

@@ -266,9 +266,7 @@ async fn request(
     let timeout = if wants_token { TOKEN_TIMEOUT } else { REQUEST_TIMEOUT };
     let reply = peers.call(node, Protocol::Form, request.encode_to_vec(), timeout).await;
     let reply = reply.map_err(|error| match error {
-        CallError::Unsupported => {
-            "is starting, or has no --cluster-key-file, or runs an older release".to_owned()
-        }
+        CallError::Unsupported => "is starting, or has no --cluster-key-file".to_owned(),
         _ => "does not respond".to_owned(),
     })?;
     let invalid = || "sends an invalid response".to_owned();

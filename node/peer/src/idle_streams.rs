@@ -6,8 +6,7 @@
 //! until the connection ends.
 //!
 //! A node that accepts another call on a stream sends [`NEXT_CALL`] after its response. The caller sends the same byte
-//! before its next request. Older releases neither send the byte nor read past a response, so each call to or from them
-//! has its own stream.
+//! before its next request.
 
 use std::time::Duration;
 

@@ -192,12 +192,10 @@ impl Peers {
         probes: &ProbeHistory,
     ) -> ConnectionClass {
         let latest = probes.latest();
-        // Every release accepts pieces of blobs on both.
-        let is_accepted = !latest.needs_both || protocol == Protocol::Blob;
         // A silent QUIC connection ends within seconds, so an open one is better evidence than the last probe.
         let is_outdated =
             latest.udp == TransportState::Silent && self.is_connected(ConnectionClass::Control, &to.key());
-        probes.only_class().filter(|_| is_accepted && !is_outdated).unwrap_or(protocol.connection_class())
+        probes.only_class().filter(|_| !is_outdated).unwrap_or(protocol.connection_class())
     }
 
     /// Like [`Peers::open`], on the given kind of connection. On a control connection, calls to the peer may wait behind

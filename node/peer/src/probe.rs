@@ -77,13 +77,7 @@ impl Peers {
             self.probe_on(ConnectionClass::Control, to, was_loaded),
             self.probe_on(ConnectionClass::Bulk, to, was_loaded)
         );
-        // A release without probes responds by declining the protocol.
-        let needs_both = [udp, tcp].contains(&Err(CallError::Unsupported));
-        let state = |result| match result {
-            Err(CallError::Unsupported) => Some(TransportState::Works),
-            other => other.ok(),
-        };
-        let (udp, tcp) = (state(udp)?, state(tcp)?);
+        let (udp, tcp) = (udp.ok()?, tcp.ok()?);
         if was_loaded || self.0.shared.is_congested(to.key()) {
             let has_tcp = self.is_connected(ConnectionClass::Bulk, &to.key());
             let carrier = if has_tcp { ConnectionClass::Bulk } else { ConnectionClass::Control };
@@ -103,7 +97,7 @@ impl Peers {
             }
             other => other,
         };
-        Some((Reachability { udp, tcp, needs_both }, false))
+        Some((Reachability { udp, tcp }, false))
     }
 
     /// Whether short packets pass on a new TCP connection. The empty message cannot show this: a TLS handshake has large
@@ -191,7 +185,7 @@ fn verdict_under_load(
         _ if !before.responds() => TransportState::Works,
         _ => before.tcp,
     };
-    Reachability { udp, tcp, ..before }
+    Reachability { udp, tcp }
 }
 
 #[cfg(test)]

@@ -149,7 +149,7 @@ impl ProbeHistory {
         let (udp, tcp) = (confirm(latest.udp, self.failures[0]), confirm(latest.tcp, self.failures[1]));
         ProbeResults {
             is_reached: self.latest.is_some_and(Reachability::responds),
-            confirmed: Reachability { udp, tcp, ..latest },
+            confirmed: Reachability { udp, tcp },
         }
     }
 }
@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
 
-    const NO_TCP: Reachability = Reachability { udp: Works, tcp: Silent, needs_both: false };
+    const NO_TCP: Reachability = Reachability { udp: Works, tcp: Silent };
 
     #[test]
     fn traffic_moves_at_once_but_only_a_lasting_fault_is_reported() {

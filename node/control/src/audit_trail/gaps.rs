@@ -29,11 +29,8 @@ pub(super) enum Remains {
 }
 
 pub(super) fn lost_node(node: NodeId, is_member: bool, remains: Remains) -> Gap {
-    let (kind, state) = if is_member {
-        ("silent-node", "does not answer or has an older release")
-    } else {
-        ("removed-node", "was removed")
-    };
+    let (kind, state) =
+        if is_member { ("silent-node", "does not answer") } else { ("removed-node", "was removed") };
     let (time_ms, rest) = match remains {
         Remains::Nothing => (None, "no copy of its entries can be read".to_owned()),
         Remains::Part => (None, "only a part of its entries was copied".to_owned()),

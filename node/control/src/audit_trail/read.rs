@@ -46,8 +46,6 @@ pub(super) struct Request {
     search: Search,
     /// Id of the node whose copy is searched. `None`: the receiver's own logs.
     copy_of: Option<u64>,
-    /// Older releases ignore it, so the sender filters the answers again.
-    #[serde(default)]
     scope: Option<AuditScope>,
 }
 

@@ -10,7 +10,6 @@ use cluster_core::plan::problems::reported_problems;
 use cluster_core::state;
 use macros::boxed;
 use parking_lot::Mutex;
-use peer::CallError;
 use peer::exchange::{CrossRegionPolicy, PeerLocality};
 use proto::absence::ExpectedAbsence;
 use proto::admin::edge_report::{ByteCounts, EdgeReport};
@@ -74,8 +73,6 @@ pub struct Reporter {
     sent: Option<(EdgeReport, Option<NodeId>)>,
     /// Last time without contact.
     cut_off_at: Instant,
-    /// The receiver runs an older release.
-    is_unsupported: bool,
 }
 
 impl PeriodicTask for Reporter {
@@ -134,7 +131,6 @@ impl Reporter {
             attempted: None,
             sent: None,
             cut_off_at: now,
-            is_unsupported: false,
         }
     }
 
@@ -145,9 +141,7 @@ impl Reporter {
             self.sent.iter_mut().for_each(|(_, node)| *node = None);
         }
         let waited = self.attempted.map_or(Duration::MAX, |at| at.elapsed());
-        // A node that starts is followed before it takes reports.
-        let is_old_release = self.is_unsupported && self.cut_off_at.elapsed() >= BUSY_INTERVAL;
-        if waited < if is_old_release { BUSY_INTERVAL } else { URGENT_INTERVAL } {
+        if waited < URGENT_INTERVAL {
             return;
         }
         let Some(report) = self.report() else { return };
@@ -165,7 +159,7 @@ impl Reporter {
         if let Err(error) = result {
             tracing::debug!(node.id = %to, %error, "cannot send the report of this edge");
         }
-        (self.attempted, self.is_unsupported) = (Some(Instant::now()), result == Err(CallError::Unsupported));
+        self.attempted = Some(Instant::now());
         self.sent = result.ok().map(|()| (report, followed));
         self.save();
     }

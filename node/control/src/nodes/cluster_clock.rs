@@ -10,8 +10,7 @@ use runtime::cluster_clock::ClusterClock;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A larger difference between the clocks is logged as a warning. Nodes of older releases refuse tokens if the
-/// difference reaches a minute.
+/// A larger difference between the clocks is logged as a warning.
 const MAX_DIFFERENCE_SECONDS: u64 = 20;
 
 pub struct ClusterClockUpdater {

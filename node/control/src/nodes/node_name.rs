@@ -31,8 +31,7 @@ impl PeriodicTask for NameReporter {
     async fn run_once(&mut self) -> TaskResult {
         let Some(name) = &self.name else { return Ok(()) };
         let command = Command::Node(Box::new(NodeCommand::SetName { node: self.node, name: name.clone() }));
-        // Other results are no failure: some nodes run an older release, there is no leader, or the node is not
-        // registered yet.
+        // Other results are no failure: there is no leader, or the node is not registered yet.
         if has_name(&self.metadata, self.node, name)
             || matches!(self.metadata.propose(command).await, Ok(Response::NodeUpdated))
         {

@@ -1,4 +1,4 @@
-//! Tests of streams that carry several calls, also with older releases.
+//! Tests of streams that carry several calls.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -35,7 +35,7 @@ async fn a_stream_carries_further_calls_and_each_is_admitted_again() {
 }
 
 /// Serves Raft's protocol by hand. Each response is the number of the call on its stream. Without `offers`, the node
-/// behaves like an older release, which discards all bytes after the first request.
+/// discards all bytes after the first request.
 fn count_calls_per_stream(node: &Node, offers: bool) {
     node.peers.serve_streams(Protocol::Raft, move |_, mut stream| async move {
         for number in 1..=u8::MAX {

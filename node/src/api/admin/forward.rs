@@ -34,7 +34,7 @@ pub(super) async fn forward(
     admin.forwarder.forward(node, &parts, &admin.connection, body).await
 }
 
-/// Gets a document from `node`. `None`: the node does not respond, refuses the request, or runs an older release.
+/// Gets a document from `node`. `None`: the node does not respond, or refuses the request.
 pub(super) async fn get_document<T: DeserializeOwned>(
     admin: &AdminRequest,
     node: NodeId,

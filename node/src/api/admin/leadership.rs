@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use control::Error;
 use control::nodes::leadership::{NOT_TRANSFERRED, Transfer};
 
 use super::forward::forward;
@@ -29,14 +28,9 @@ pub(super) async fn transfer(admin: AdminRequest) -> AdminResult<Response> {
         };
         let reply = tokio::time::timeout(TRANSFER_TIMEOUT, forward(&admin, leader, Method::POST, target));
         let Ok(Ok(reply)) = reply.await else { return Err(NOT_TRANSFERRED.into()) };
-        match reply.status() {
-            StatusCode::OK => {}
-            StatusCode::NOT_FOUND => {
-                let text = "the leader runs an older release: stop it with SIGTERM, and another node leads";
-                return Err(Error::conflict(text).into());
-            }
+        if reply.status() != StatusCode::OK {
             // The reply contains the reason.
-            _ => return Ok(reply),
+            return Ok(reply);
         }
     }
     Ok(Json(transfer.new_leader(control).await?).into_response())

@@ -14,7 +14,7 @@ pub(super) async fn show(admin: AdminRequest) -> AdminResult<Json<SupportReport>
         Report::Here(report) => report,
         Report::AtNode(node) => get_document(&admin, node, format!("/api/v1/support?node={node}"))
             .await
-            .ok_or(Error::Unavailable("the node does not respond, or runs an older release"))?,
+            .ok_or(Error::Unavailable("the node does not respond"))?,
     };
     Ok(Json(report))
 }

@@ -47,10 +47,10 @@ fn network_blocked(pair: [&ObservedNode; 2], fault: Reachability) -> Problem {
     let symptoms = symptoms.collect::<Vec<_>>().join(" and ");
     let [one, other] = pair.map(|node| format!("node {} ({})", node.node, node.address_list()));
     let effect = match transports.iter().find(|(_, state)| *state == TransportState::Works) {
-        Some((name, _)) if fault.is_usable() => {
+        Some((name, _)) => {
             format!("They send everything over {name}. That is slower, and heartbeats can wait behind blobs.")
         }
-        _ => "They cannot exchange blobs. Pushes and pulls that need both nodes fail.".to_owned(),
+        None => "They cannot exchange blobs. Pushes and pulls that need both nodes fail.".to_owned(),
     };
     let ports: BTreeSet<u16> = pair.iter().flat_map(|node| &node.addresses).map(HostPort::port).collect();
     let ports = ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");

@@ -189,7 +189,7 @@ fn a_blocked_transport_is_named_once_with_pair_and_port() {
 
 #[test]
 fn nobody_is_told_to_start_a_node_that_runs() {
-    let no_udp = Reachability { udp: TransportState::Silent, tcp: TransportState::Works, needs_both: true };
+    let no_udp = Reachability { udp: TransportState::Silent, tcp: TransportState::DropsLargePackets };
     let problems = find(|facts| {
         facts.has_quorum = false;
         for other in [1, 2] {
@@ -204,7 +204,7 @@ fn nobody_is_told_to_start_a_node_that_runs() {
 
 #[test]
 fn silence_on_both_transports_is_a_fault_of_the_network_only_if_the_node_runs() {
-    let silent = Reachability { udp: TransportState::Silent, tcp: TransportState::Silent, needs_both: false };
+    let silent = Reachability { udp: TransportState::Silent, tcp: TransportState::Silent };
     let seen_by_third = |result| {
         kinds(|facts| {
             facts.nodes[1].silent_since_ms = Some(0);

@@ -1,4 +1,4 @@
-//! Starts the time after which the passwords of linked users end, once all nodes run a release that ends them.
+//! Starts the time after which the passwords of linked users end, in data from before level 16.
 
 use std::time::Duration;
 
