@@ -25,7 +25,7 @@ pub(super) struct Claims {
     pub(super) iat: u64,
     pub(super) jti: String,
     pub(super) access: Vec<Grant>,
-    /// In access tokens: the only registry where the token is valid. Tokens of old releases lack it.
+    /// In access tokens: the only registry where the token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) registry: Option<String>,
     /// In refresh tokens: fingerprint of the password hash for which the token was issued.
@@ -56,15 +56,13 @@ pub(super) struct Claims {
     /// Whether the login for which the token was issued began with a password.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) by_password: bool,
-    /// In download tokens, unless an old release issued them.
+    /// In download tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) requester: Option<Requester>,
     /// In codes for `shoal login`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<CommandLogin>,
-    /// Log index that the issuing node had applied before it checked the login. Tokens of old releases have 0 and
-    /// become invalid with the first change of their principal's login.
-    #[serde(default)]
+    /// Log index that the issuing node had applied before it checked the login.
     pub(super) index: u64,
 }
 

@@ -21,9 +21,8 @@ const DOWNLOAD_SECONDS: u64 = 3600;
 pub struct Download {
     pub repository: RepositoryId,
     pub digest: Digest,
-    /// The caller that asked for the token, and its connection then. It must still be allowed to read the blob. `None`:
-    /// an old release issued the token.
-    pub requester: Option<(Identity, ClientInfo)>,
+    /// The caller that asked for the token, and its connection then. It must still be allowed to read the blob.
+    pub requester: (Identity, ClientInfo),
 }
 
 impl Tokens {
@@ -60,17 +59,9 @@ impl Authenticator {
         let claims = self.tokens.verify_claims(&self.metadata.read_local()?, token, DOWNLOAD_AUDIENCE)?;
         let (repository, digest) = parse_subject(&claims.sub).ok_or(AuthError::ForeignToken)?;
         let reader = self.state_of(&claims).await?;
-        let Some(Requester { address, tls, .. }) = claims.requester else {
-            self.tokens
-                .check_login(&reader, &Identity { expires_s: Some(claims.exp), ..Identity::ANONYMOUS })?;
-            return Ok(Download { repository, digest, requester: None });
-        };
+        let &Requester { address, tls, .. } = claims.requester.as_ref().ok_or(AuthError::ForeignToken)?;
         let identity = self.tokens.login(&reader, &claims, AuthMethod::Token)?;
-        Ok(Download {
-            repository,
-            digest,
-            requester: Some((identity, ClientInfo { address, tls, ..client })),
-        })
+        Ok(Download { repository, digest, requester: (identity, ClientInfo { address, tls, ..client }) })
     }
 }
 

@@ -58,8 +58,6 @@ pub struct Tokens {
     pub(super) node: NodeId,
     key: EncodingKey,
     issuer: String,
-    /// Registry of access tokens that name none, which old releases issued.
-    default_registry: RegistryId,
     pub clock: Arc<ClusterClock>,
     pub providers: Arc<ProviderCache>,
     /// Signer and claims of the tokens that were issued or verified last, by the token's digest.
@@ -68,13 +66,12 @@ pub struct Tokens {
 
 impl Tokens {
     /// Creates the issuer of tokens for the cluster `cluster_id`. It signs them with this node's `key`.
-    pub fn new(key: &NodeKey, cluster_id: [u8; 16], default: RegistryId, clock: Arc<ClusterClock>) -> Self {
+    pub fn new(key: &NodeKey, cluster_id: [u8; 16], home: Region, clock: Arc<ClusterClock>) -> Self {
         Self {
             node: key.node(),
             key: EncodingKey::from_ed_der(key.pkcs8()),
             issuer: format!("shoal:{:032x}", u128::from_be_bytes(cluster_id)),
-            providers: Arc::new(ProviderCache::new(default.region.clone())),
-            default_registry: default,
+            providers: Arc::new(ProviderCache::new(home)),
             clock,
             verified: Mutex::new(LruCache::sparse(VERIFIED_CAPACITY)),
         }
@@ -204,8 +201,7 @@ impl Tokens {
         registry: &RegistryId,
     ) -> Result<Identity, AuthError> {
         let claims = self.verify_claims(reader, token, SERVICE)?;
-        let issued_for = claims.registry.clone().unwrap_or_else(|| self.default_registry.to_string());
-        if issued_for != registry.to_string() {
+        if claims.registry != Some(registry.to_string()) {
             return Err(AuthError::ForeignToken);
         }
         Ok(Identity {

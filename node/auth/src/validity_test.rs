@@ -29,8 +29,8 @@ fn a_token_counts_from_the_moment_that_its_principals_tokens_count() {
         let token = Identity::of(user(DEFAULT_ACCOUNT, "alice"), AuthMethod::Token);
         check(state, &Identity { basis: Basis { index: Some(index), ..Basis::NONE }, ..token }, 0) == Valid
     };
-    // Three tokens: of an earlier user of the same name, issued right after the creation, of an old release.
-    assert!(!counts(&state, state.index - 1) && counts(&state, state.index) && !counts(&state, 0));
+    // Two tokens: of an earlier user of the same name, and issued right after the creation.
+    assert!(!counts(&state, state.index - 1) && counts(&state, state.index));
     let (password, tokens) = (PasswordChange::Keep, TokenChange::Invalidate);
     state.run(PrincipalCommand::SetLogin(SetLogin { owner, password, tokens }));
     assert!(!counts(&state, state.index - 1) && counts(&state, state.index));

@@ -128,7 +128,8 @@ impl Node {
         let bandwidth = BandwidthUsage::new(config.bandwidth.clone(), metadata.clone());
         let pins = PinnedBlobsCache::default();
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
-        let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone(), store.clock().clone());
+        let tokens =
+            Tokens::new(key, cluster.cluster_id, cluster.registry.region.clone(), store.clock().clone());
         let access_settings = access_settings(config, cluster);
         let authorizer = Arc::new(
             Authorizer::new(access_settings.clone(), audit.clone(), store.clock().clone())

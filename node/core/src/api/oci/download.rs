@@ -23,22 +23,19 @@ pub(super) async fn serve_layer(
     let work = async {
         let oci_request = OciRequest::begin(&api, &parts)?;
         let verified = api.authenticator.verify_download(&token, oci_request.connection.into()).await;
-        let Download { repository, digest, requester } = verified?;
-        if let Some((identity, client)) = requester {
-            let permission =
-                Permission::for_action(Action::ReadBlob, Resource::Repository(repository.clone()));
-            let result = api.authorizer.authorize(
-                &api.images.store().metadata().read_local()?,
-                &identity,
-                client,
-                &permission,
-            );
-            if result.map_err(ReadError::from)? != AccessResult::Allowed {
-                return Err(OciError::new(
-                    Code::Denied,
-                    "the caller that asked for this address may no longer read the layer",
-                ));
-            }
+        let Download { repository, digest, requester: (identity, client) } = verified?;
+        let permission = Permission::for_action(Action::ReadBlob, Resource::Repository(repository.clone()));
+        let result = api.authorizer.authorize(
+            &api.images.store().metadata().read_local()?,
+            &identity,
+            client,
+            &permission,
+        );
+        if result.map_err(ReadError::from)? != AccessResult::Allowed {
+            return Err(OciError::new(
+                Code::Denied,
+                "the caller that asked for this address may no longer read the layer",
+            ));
         }
         let result = blob::download(&oci_request, &repository, digest).await;
         metering::count_response(&oci_request, &repository, false, &result);
