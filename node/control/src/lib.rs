@@ -21,6 +21,7 @@ pub mod edges;
 mod error;
 pub mod events;
 mod expired_tags;
+pub mod exports;
 mod freed_space;
 pub mod gates;
 pub mod images;

@@ -109,7 +109,7 @@ fn only_the_state_decides_what_a_manifest_is() {
         "node/cli/src/commands/bundle/collect.rs",
         "node/cli/src/commands/bundle/left_out.rs",
         "node/control/src/imports/source.rs",
-        "node/control/src/integrations/exporter/deletion.rs",
+        "node/control/src/exports/exporter/deletion.rs",
         "node/outgoing/src/fallback_index.rs",
         "node/outgoing/src/referrers.rs",
     ];

@@ -2,8 +2,6 @@
 //! copies of its images, or images to scan. `manager` decides who may configure them.
 
 pub mod changes;
-pub(crate) mod export;
-pub(crate) mod exporter;
 pub(crate) mod external_scan;
 mod manager;
 mod names;
@@ -25,24 +23,22 @@ use cluster::StateReader;
 use cluster_core::document::ExportRecord;
 use cluster_core::record::{Job, Outcome};
 use cluster_core::state;
-use macros::boxed;
-use proto::admin::imports::{PageRequest, Verification};
 use proto::admin::integration::{
     DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList, IntegrationRef,
     IntegrationTest,
 };
 use proto::identity::RegistryId;
-use proto::integration::Export;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
 use schemars::JsonSchema;
 
 use crate::{Control, Error, Result, records};
-use exporter::Exporter;
-use manager::Manager;
+pub(crate) use manager::Manager;
 use proto::grant::GrantPattern;
 pub use settings::IntegrationSettings;
-pub(crate) use settings::{FILTER_FIELDS, check_credential, check_registry};
+pub(crate) use settings::{
+    BoxError, FILTER_FIELDS, IntegrationId, MAX_INTEGRATIONS, check_credential, check_registry,
+};
 
 const MAX_NAME_LENGTH: usize = 64;
 
@@ -107,7 +103,7 @@ pub(crate) fn parse_name(text: &str) -> Result<DocumentId> {
 }
 
 /// Returns the registry and the id of the integration in the request. Fails unless the caller may configure it.
-async fn authorize<T: IntegrationSettings>(
+pub(crate) async fn authorize<T: IntegrationSettings>(
     control: &Control,
     actor: &Actor,
     IntegrationRef { registry, name, team }: IntegrationRef,
@@ -128,7 +124,8 @@ fn parse_id<T: IntegrationSettings>(name: &str, team: Option<&GrantPattern>) -> 
     }
 }
 
-const NOT_FOUND: Error = Error::NotFound("there is no integration with this name: `list` shows all");
+pub(crate) const NOT_FOUND: Error =
+    Error::NotFound("there is no integration with this name: `list` shows all");
 
 pub async fn remove<T: IntegrationSettings>(
     control: &Control,
@@ -166,23 +163,6 @@ pub async fn test<T: IntegrationSettings>(
         Err(error) => Some(error_chain(&*error)),
     };
     Ok(IntegrationTest { failure })
-}
-
-/// Compares the images that an export selects with those in its target. Changes nothing.
-#[boxed]
-pub async fn verify_export(control: &Control, actor: &Actor, request: PageRequest) -> Result<Verification> {
-    let (registry, id) = authorize::<Export>(
-        control,
-        actor,
-        IntegrationRef { registry: request.registry, name: request.name, team: None },
-    )
-    .await?;
-    control.refuse_on_edge()?;
-    control.metadata.wait_until_current().await?;
-    let exporter = Exporter::find(&control.upstreams, &registry, &id).await;
-    let exporter = exporter.map_err(|error| Error::Conflict(error_chain(&error)))?.ok_or(NOT_FOUND)?;
-    exporter.ping().await.map_err(|error| Error::Conflict(error_chain(&error)))?;
-    exporter.verify(&registry, request.after).await
 }
 
 pub async fn dead_letters<T: IntegrationSettings>(

@@ -1,4 +1,4 @@
-//! Checks, stores and tests the settings of webhooks, exports and scanners.
+//! Checks, stores and tests the settings of webhooks and scanners, and says what each kind of integration needs.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,8 +9,7 @@ use proto::admin::event::EVENT_KINDS;
 use proto::admin::setting::Difference;
 use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
-use proto::integration::{Export, ImageFilter, Scanner, Webhook};
-use proto::name::RepositoryName;
+use proto::integration::{ImageFilter, Scanner, Webhook};
 use proto::secret::SecretKind::{WebhookAuthorization, WebhookSecret};
 use proto::settings::DocumentId;
 use runtime::wall_clock::now_ms;
@@ -20,7 +19,6 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use store::credential;
 
-use super::exporter::Exporter;
 use super::manager::Manager;
 use super::receiver::{StoredWebhook, WebhookReceiver};
 use super::scanner::Adapter;
@@ -28,17 +26,17 @@ use crate::documents::{Edit, Field, Fields, Format, Members, Setting, field};
 use crate::random::random;
 use crate::{Control, Error, Result};
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const NO_KEY: &str = "the webhook cannot be decrypted: restore secrets.keys, or remove it and set it anew";
 const SECRET_BYTES: usize = 32;
 const MAX_HEADER_SIZE: usize = 8 << 10;
 
 /// Registry and name of an integration.
-type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
+pub(crate) type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
 
 /// Maximum number of webhooks in a registry. It can have as many exports, and as many scanners.
-const MAX_INTEGRATIONS: usize = 50;
+pub(crate) const MAX_INTEGRATIONS: usize = 50;
 /// Maximum number of webhooks in the teams of one lead. Then this lead cannot add another.
 ///
 /// So one lead cannot take all places.
@@ -61,13 +59,6 @@ const WEBHOOK_FIELDS: &[Field] = &[
     field("team", "/team"),
     field("kind", "/kinds"),
 ];
-const EXPORT_FIELDS: &[Field] = &[
-    field("target", "/url"),
-    field("prefix", "/prefix"),
-    field("credential", "/credential"),
-    field("rate", "/rate").shown_as(Format::Rate),
-    field("deletes", "/deletes"),
-];
 const SCANNER_FIELDS: &[Field] =
     &[field("target", "/url"), field("pulls-from", "/registry"), field("credential", "/credential")];
 
@@ -84,12 +75,6 @@ impl Setting for StoredWebhook {
         let authorization = self.authorization.as_ref().map(|_| "(encrypted)".to_owned());
         compared_webhook(&Webhook { authorization, ..self.webhook.clone() }, self.team.as_ref())
     }
-}
-
-impl Setting for Export {
-    const NOUN: &'static str = "export";
-    const MAX_COUNT: usize = MAX_INTEGRATIONS;
-    const FIELDS: Fields = &[EXPORT_FIELDS, FILTER_FIELDS];
 }
 
 impl Setting for Scanner {
@@ -274,44 +259,6 @@ impl IntegrationSettings for Webhook {
             return Ok(None);
         };
         Ok(Some(receiver.test(registry, now_ms()).await?))
-    }
-}
-
-impl IntegrationSettings for Export {
-    type Stored = Self;
-    const JOB: fn(RegistryId, DocumentId) -> Job = Job::Export;
-
-    fn selection(&mut self) -> &mut ImageFilter {
-        &mut self.selection
-    }
-
-    fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()> {
-        check_registry(&self.url)?;
-        self.selection.check().map_err(Error::invalid)?;
-        if !self.prefix.is_empty() {
-            self.prefix.parse::<RepositoryName>().map_err(Error::invalid)?;
-        }
-        check_credential(reader, registry, self.credential.as_deref(), &self.url)
-    }
-
-    async fn from_stored(_: &Control, _: IntegrationId<'_>, stored: Self) -> Self {
-        stored
-    }
-
-    async fn store(
-        self,
-        _: &Manager<'_>,
-        edit: &Edit<'_, Self>,
-        _: Option<GrantPattern>,
-    ) -> Result<(Difference, Option<String>)> {
-        Ok((edit.store(self).await?.difference, None))
-    }
-
-    async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
-        let Some(exporter) = Exporter::find(&control.upstreams, registry, name).await? else {
-            return Ok(None);
-        };
-        Ok(Some(exporter.test().await?))
     }
 }
 

@@ -26,7 +26,8 @@ use runtime::wall_clock::now_ms;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::integrations::{export, external_scan, signing, webhook};
+use crate::exports;
+use crate::integrations::{external_scan, signing, webhook};
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
@@ -253,7 +254,9 @@ impl Run {
                 replication::run(&self.context, (from, to), is_requested, progress).await
             }
             Job::Backfill(from, id) => backfill::run(&self.context, from, id, progress).await,
-            Job::Export(from, name) => export::run(upstreams, (from, name), is_requested, progress).await,
+            Job::Export(from, name) => {
+                exports::job::run(upstreams, (from, name), is_requested, progress).await
+            }
             Job::Import(into, name) => {
                 imports::job::run(upstreams, (into, name), is_requested, progress).await
             }

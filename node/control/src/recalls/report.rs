@@ -18,7 +18,7 @@ use runtime::telemetry::audit_search::Search;
 use super::search::{Affected, tags};
 use crate::audit_trail::{Trail, find_pullers};
 use crate::documents::Stored;
-use crate::integrations::exporter::ExportRecords;
+use crate::exports::exporter::ExportRecords;
 use crate::names::{node_label, tag_names};
 use crate::{Control, Result};
 

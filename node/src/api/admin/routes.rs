@@ -528,7 +528,7 @@ fn export_routes() -> Vec<Route> {
     routes.push(post(
         "/exports/verify",
         "Compare the target with this registry",
-        call(integrations::verify_export, Body),
+        call(control::exports::verify, Body),
     ));
     routes
 }
