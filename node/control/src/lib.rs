@@ -8,7 +8,6 @@
 //! operations.
 
 pub mod access;
-mod all_regions;
 pub mod audit_trail;
 pub mod backup;
 pub mod bucket;
@@ -20,9 +19,7 @@ pub mod documents;
 pub mod edges;
 mod error;
 pub mod events;
-mod expired_tags;
 pub mod exports;
-mod freed_space;
 pub mod gates;
 pub mod images;
 pub mod imports;
@@ -32,20 +29,16 @@ pub mod jobs;
 pub mod lifecycle;
 mod names;
 pub mod nodes;
-mod push_order;
 mod random;
 pub mod recalls;
 pub mod recent;
 mod records;
 pub mod replication;
-mod replication_rules;
 mod report_protocol;
 pub mod repositories;
 mod repository_pages;
-pub mod retention;
 mod saved_file;
 pub mod scans;
-pub mod settings;
 pub mod storage;
 pub mod teams;
 mod unmatched;

@@ -33,6 +33,7 @@ pub mod quota;
 mod rate;
 pub mod recall;
 pub mod removal;
+pub mod replication_rules;
 pub mod safety;
 mod staging;
 pub mod stale_tag;

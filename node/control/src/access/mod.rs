@@ -2,6 +2,7 @@
 
 mod account_query;
 pub mod accounts;
+pub(crate) mod all_regions;
 pub mod audit;
 pub mod delegation;
 pub mod iam;

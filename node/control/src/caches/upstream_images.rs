@@ -17,7 +17,7 @@ use macros::boxed;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use store::{RegistryError, Store};
 
-use crate::freed_space::{FreedSpace, Scope};
+use crate::storage::freed_space::{FreedSpace, Scope};
 
 /// Time between checks of the free disk space.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);

@@ -28,7 +28,7 @@ use crate::events::payload::{EventDetail, from_event_info, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
-use crate::push_order::{PushOrder, PushTicket};
+use crate::replication::push_order::{PushOrder, PushTicket};
 
 const MAX_CONCURRENT_IMAGES: usize = 4;
 /// Age up to which a refused deletion is tried again, and at least once. Registries refuse to delete a platform before

@@ -19,8 +19,8 @@ use proto::settings::Quota;
 use store::image_deletion::{DeletionRefusal, ImageDeletion, drop_deleted, drop_trashed};
 
 use super::trashed;
-use crate::freed_space::{FreedSpace, Scope};
 use crate::names::{parse_image_reference, tag_names};
+use crate::storage::freed_space::{FreedSpace, Scope};
 use crate::{Control, Error, Result};
 
 const HOUR_MS: u64 = 60 * 60 * 1000;

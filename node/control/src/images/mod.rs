@@ -38,7 +38,7 @@ use store::pull::find_manifest;
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{parse_image_name, parse_image_reference};
-use crate::{Control, Error, Result, replication_rules};
+use crate::{Control, Error, Result};
 use cluster_core::command::removal::Removal;
 use cluster_core::record::Cause;
 use proto::ecr::OperationName as Ecr;
@@ -167,7 +167,7 @@ async fn refuse_move_to_replica(control: &Control, from: &RepositoryId, to: &Rep
     if from.name != to.name || from.registry == to.registry {
         return Ok(());
     }
-    let rules = replication_rules::rules(&control.metadata.read().await?, &from.registry)?;
+    let rules = store::replication_rules::rules(&control.metadata.read().await?, &from.registry)?;
     let changes = rules.replicated_changes(&from.name, &to.registry);
     if changes.is_some_and(|changes| changes != ReplicatedChanges::Pushes) {
         return Err(Error::conflict(

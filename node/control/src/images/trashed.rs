@@ -12,7 +12,7 @@ use store::image_deletion::DeletionRefusal;
 use store::push::restore_manifest;
 use store::{ManifestRefusal, RefusableResult, RegistryResult as Result, Store};
 
-use crate::freed_space::{FreedSpace, Scope};
+use crate::storage::freed_space::{FreedSpace, Scope};
 
 pub(crate) enum RestoreError {
     /// The image is not in the trash.

@@ -37,7 +37,7 @@ use upstream::layer::fetch_layer;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Failure, MAX_MANIFESTS, SourceRepository, with_pauses};
-use crate::expired_tags::ExpiredTags;
+use crate::lifecycle::expired_tags::ExpiredTags;
 
 const MAX_CONCURRENT_BLOBS: usize = 3;
 /// Maximum size of all manifests of an image in bytes. They are in memory while its blobs are copied.

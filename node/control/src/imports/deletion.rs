@@ -16,7 +16,7 @@ use store::image_deletion::{ImageDeletion, delete_planned};
 
 use super::error::ImportResult;
 use super::source::SourceRepository;
-use crate::expired_tags::ExpiredTags;
+use crate::lifecycle::expired_tags::ExpiredTags;
 
 /// Deletes the imported tags that are not in `listed`, the complete list of the source. Counts them, and those
 /// that stay.

@@ -17,7 +17,7 @@ use store::stored_manifest::stored_manifest;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository};
-use crate::expired_tags::ExpiredTags;
+use crate::lifecycle::expired_tags::ExpiredTags;
 use crate::repository_pages::RepositoryPage;
 
 /// Compares the repositories after `after`, as many as fit into a page.

@@ -9,9 +9,9 @@ use cluster_core::state::import::RepositoryRecords;
 use store::Store;
 use upstream::imports_of;
 
+use super::expired_tags::LIFECYCLE_AUTHOR;
 use super::plan;
 use super::plan::{LifecycleCounts, RepositoryPlan, execute_steps};
-use crate::expired_tags::LIFECYCLE_AUTHOR;
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};

@@ -2,6 +2,7 @@
 //! decide who may do this.
 
 pub mod exclusions;
+pub(crate) mod expired_tags;
 pub(crate) mod job;
 pub mod patterns;
 pub(crate) mod plan;

@@ -29,8 +29,8 @@ use store::removal::remove;
 use store::{RegistryError, RegistryResult as Result, Store, keep_settings};
 use tokio::sync::Semaphore;
 
-use crate::expired_tags;
-use crate::freed_space::{FreedSpace, Scope};
+use super::expired_tags;
+use crate::storage::freed_space::{FreedSpace, Scope};
 
 /// Number of images that are expired or archived in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_STEPS: usize = 8;

@@ -9,9 +9,8 @@ use cluster_core::record::Job;
 use cluster_core::state;
 use proto::identity::RegistryId;
 use proto::replication::ReplicatedChanges;
+use store::replication_rules::rules;
 use store::{RegistryError, RegistryResult as Result};
-
-use crate::replication_rules::rules;
 
 /// Repositories of a rule whose permissions the status checks.
 const SAMPLE_SIZE: usize = 100;

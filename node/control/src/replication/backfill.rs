@@ -15,14 +15,14 @@ use proto::identity::RegistryId;
 use proto::replication::{Backfill, BackfillStatus};
 use proto::settings::DocumentId;
 use store::RegistryError;
+use store::replication_rules::rules;
 use store::tagged_images::{TaggedImage, images};
 
 use super::JobContext;
+use super::push_order::{PushOrder, PushTicket};
 use super::steps::Replication;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
-use crate::push_order::{PushOrder, PushTicket};
-use crate::replication_rules::rules;
 
 const MAX_CONCURRENT_COPIES: usize = 8;
 /// Images that are copied between two updates of the document.

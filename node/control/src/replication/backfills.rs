@@ -12,10 +12,10 @@ use proto::name::RepositoryName;
 use proto::replication::{Backfill, BackfillStatus};
 use proto::settings::DocumentId;
 use runtime::telemetry::request_id::RequestId;
+use store::replication_rules::rules;
 
 use crate::documents::{Setting, Stored, refused};
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::replication_rules::rules;
 use crate::{Control, DocumentRefusal, Error, Result};
 
 /// Maximum number of running backfills in a registry.

@@ -16,10 +16,10 @@ use proto::replication::ReplicationRules;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use store::replication_rules::rules;
 
 use crate::documents::{Fields, JSON_FIELDS, Setting};
 use crate::names::read_image;
-use crate::replication_rules::rules;
 use crate::{Control, Error, Result};
 
 /// Maximum number of destinations to which a registry replicates.

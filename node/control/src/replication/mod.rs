@@ -9,6 +9,7 @@ pub(crate) mod backfill;
 pub mod backfills;
 pub mod configuration;
 mod deletion;
+pub(crate) mod push_order;
 pub(crate) mod steps;
 
 use std::sync::Arc;
@@ -22,13 +23,13 @@ use futures::{StreamExt as _, TryStreamExt};
 use node_core::images::Images;
 use proto::identity::RegistryId;
 use store::RegistryError;
+use store::replication_rules::rules;
 
 use crate::dead_letter::{DeadLetters, image_of};
 use crate::job_run::error::JobError;
 use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
-use crate::push_order::PushOrder;
-use crate::replication_rules::rules;
+use push_order::PushOrder;
 use steps::Replication;
 
 const MAX_CONCURRENT_IMAGES: usize = 8;

@@ -26,9 +26,9 @@ use upstream::Upstreams;
 
 use super::admission::Admission;
 use super::deletion;
+use super::push_order::PushTicket;
 use crate::dead_letter::{DeadLetters, Retry, Setback};
 use crate::lifecycle::plan::report_pulls_for_plan;
-use crate::push_order::PushTicket;
 
 /// Replication from one registry to another.
 pub(crate) struct Replication<'a> {

@@ -19,10 +19,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{repository_info, settings};
+use crate::access::all_regions;
 use crate::access::delegation::Delegation;
 use crate::documents::{Fields, JSON_FIELDS, Mode, Setting, compare};
 use crate::names::read_repository;
-use crate::{Control, Error, Result, all_regions, unmatched};
+use crate::{Control, Error, Result, unmatched};
 
 const ACTION: Ecr = Ecr::PutImageTagMutability;
 const KIND: RegistryDocument = RegistryDocument::ImmutableTags;

@@ -1,10 +1,12 @@
 //! Lists, creates and deletes repositories. The permissions are those of the Amazon ECR API.
 
+pub mod account_settings;
 pub mod catalog_data;
 pub(crate) mod deletion;
 pub mod immutable_tags;
 pub mod quotas;
 pub mod regions;
+pub mod retention;
 pub mod rules;
 pub mod settings;
 pub mod templates;
@@ -36,8 +38,8 @@ use proto::scanning::{Frequency, ScanRules};
 use proto::settings::Mutability;
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::freed_space::{self, Scope};
 use crate::names::page_size;
+use crate::storage::freed_space::{self, Scope};
 use crate::{Control, Error, Result};
 pub use deletion::IfNotEmpty;
 use proto::ecr::OperationName as Ecr;

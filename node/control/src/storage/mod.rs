@@ -6,6 +6,7 @@ pub(crate) mod collection;
 pub mod damaged;
 pub mod dropped_files;
 pub mod eviction;
+pub(crate) mod freed_space;
 pub mod holders;
 pub mod janitor;
 pub mod link;

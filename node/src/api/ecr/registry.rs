@@ -1,8 +1,8 @@
 //! Settings of a whole registry: scanning, account settings, and principals whose pulls are not recorded.
 
 use control::lifecycle::exclusions;
+use control::repositories::account_settings;
 use control::scans::on_push;
-use control::settings;
 use proto::ecr::Output;
 use proto::settings::DocumentId;
 use serde_json::{Value, json};
@@ -30,14 +30,14 @@ pub(super) async fn set_scanning(call: &EcrRequest<'_>) -> EcrResult<Output> {
 /// `GetAccountSetting`.
 pub(super) async fn account_setting(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let name = call.input.text("name");
-    let value = call.run(settings::get(call.control, &call.actor, &call.registry, name)).await?;
+    let value = call.run(account_settings::get(call.control, &call.actor, &call.registry, name)).await?;
     Ok(Output::new().with("name", name).with("value", value))
 }
 
 /// `PutAccountSetting`.
 pub(super) async fn set_account_setting(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let (name, value) = (call.input.text("name"), call.input.text("value"));
-    call.run(settings::set(call.control, &call.actor, &call.registry, name, value)).await?;
+    call.run(account_settings::set(call.control, &call.actor, &call.registry, name, value)).await?;
     Ok(Output::new().with("name", name).with("value", value))
 }
 

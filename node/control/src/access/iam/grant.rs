@@ -22,11 +22,12 @@ use proto::policy::MAX_POLICY;
 use proto::settings::DocumentId;
 
 use super::{Error, IamRequest, IamResponse, action_name, kind_of, named, respond, respond_done, with_notes};
+use crate::access::all_regions;
 use crate::access::delegation::Delegation;
 use crate::access::resource_policies::RegistryPolicy;
 use crate::documents::{failed, retry};
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::{Control, Result, all_regions};
+use crate::{Control, Result};
 
 pub(super) const LIST_ACTION: &str = "iam:GetAccountAuthorizationDetails";
 /// Maximum number of grants in a list.

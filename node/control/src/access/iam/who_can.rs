@@ -17,10 +17,10 @@ use proto::identity::{Region, RegistryId};
 use proto::policy::key::ConditionKey;
 use proto::replication::ReplicatedChanges;
 use runtime::telemetry::audit_scope::without_policy_names;
+use store::replication_rules::rules;
 
 use super::{Error, IamRequest, IamResponse, Result, named, respond};
 use crate::access::delegation::ReportScope;
-use crate::replication_rules::rules;
 
 /// Users in one page. Each user costs up to four access decisions.
 const PAGE_SIZE: usize = 200;

@@ -91,8 +91,13 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
         return Ok(Change::Saved(notes.collect()));
     }
     let pattern = parse::<GrantPattern>(form, "repositories")?.to_string();
-    let existing =
-        control::retention::matching(request.control(), &request.actor, &request.registry, &pattern).await?;
+    let existing = control::repositories::retention::matching(
+        request.control(),
+        &request.actor,
+        &request.registry,
+        &pattern,
+    )
+    .await?;
     if existing.len() > MAX_CHANGED {
         return Err(Error::Invalid(format!(
             "more than {MAX_CHANGED} repositories match: use the command below"
@@ -183,10 +188,12 @@ async fn set(
         allow_present_only: false,
     };
     if is_previewed {
-        return control::retention::set(request.control(), &request.actor, Mode::Store, new)
+        return control::repositories::retention::set(request.control(), &request.actor, Mode::Store, new)
             .await
             .map(|_| Change::Done);
     }
-    let planned = control::retention::set(request.control(), &previewing(request), Mode::DryRun, new).await?;
+    let planned =
+        control::repositories::retention::set(request.control(), &previewing(request), Mode::DryRun, new)
+            .await?;
     Ok(Change::Preview(retention::preview(&planned, request.now_ms())))
 }

@@ -6,10 +6,11 @@ use cluster_core::state;
 use proto::identity::RegistryId;
 use proto::replication::ReplicationRules;
 use proto::settings::DocumentId;
-use store::RegistryResult as Result;
+
+use crate::error::Result;
 
 /// Returns the current replication rules of a registry, or empty ones if it has none.
-pub(crate) fn rules(reader: &StateReader, registry: &RegistryId) -> Result<ReplicationRules> {
+pub fn rules(reader: &StateReader, registry: &RegistryId) -> Result<ReplicationRules> {
     let (kind, id) = (RegistryDocument::Replication, DocumentId::singleton());
     match state::document::document(reader, registry, kind, &id)? {
         Some(document) => Ok(ReplicationRules::read(&document.text)?),

@@ -31,8 +31,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use store::recall::recall_of_image;
 
+use crate::access::all_regions;
 use crate::names::{AuthorizedImage, find_image};
-use crate::{Control, Error, Result, all_regions, unmatched};
+use crate::{Control, Error, Result, unmatched};
 use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::PutRegistryScanningConfiguration;

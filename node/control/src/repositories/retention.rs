@@ -22,7 +22,7 @@ use proto::settings::{CreationTemplate, Scenario, matches_wildcards, specificity
 use crate::documents::Mode;
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::lifecycle::{patterns, policies};
-use crate::{Control, Error, Result, repositories, unmatched};
+use crate::{Control, Error, Result, unmatched};
 
 /// Maximum number of decisions in all plans of a response.
 const MAX_DECISIONS: usize = 100;
@@ -167,7 +167,7 @@ pub async fn matching(
     loop {
         let (registry, prefix) = (Some(registry.to_string()), Some(prefix.to_owned()));
         let query = RepositoryListQuery { registry, prefix, contains: None, after, limit: Some(PAGE_SIZE) };
-        let page = repositories::list(control, actor, query).await?;
+        let page = super::list(control, actor, query).await?;
         names.extend(
             page.repositories
                 .into_iter()
