@@ -166,7 +166,7 @@ names! {
     UpdatePullThroughCacheRule
     /// Test whether the upstream registry of a cache responds.
     ValidatePullThroughCacheRule
-    /// Set the policy of a registry. It holds the grants to other accounts, to `all:users` and to `all:anonymous`.
+    /// Set the policy of a registry.
     PutRegistryPolicy
     /// Read the policy of a registry.
     GetRegistryPolicy
