@@ -141,21 +141,21 @@ impl fmt::Debug for Digest {
 
 serialize_as_text!(Digest);
 
-/// Computes a digest over content that arrives in parts. Uses ring, whose assembly is also fast on processors without
-/// SHA instructions.
+/// Computes a digest over content that arrives in parts. Uses AWS-LC, whose assembly is also fast on processors
+/// without SHA instructions.
 #[derive(Clone)]
 pub struct Hasher {
     algorithm: Algorithm,
-    state: ring::digest::Context,
+    state: aws_lc_rs::digest::Context,
 }
 
 impl Hasher {
     pub fn new(algorithm: Algorithm) -> Self {
         let function = match algorithm {
-            Algorithm::Sha256 => &ring::digest::SHA256,
-            Algorithm::Sha512 => &ring::digest::SHA512,
+            Algorithm::Sha256 => &aws_lc_rs::digest::SHA256,
+            Algorithm::Sha512 => &aws_lc_rs::digest::SHA512,
         };
-        Self { algorithm, state: ring::digest::Context::new(function) }
+        Self { algorithm, state: aws_lc_rs::digest::Context::new(function) }
     }
 
     pub fn algorithm(&self) -> Algorithm {

@@ -11,10 +11,10 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
+use aws_lc_rs::hmac;
 use lru::LruCache;
 use macros::boxed;
 use parking_lot::Mutex;
-use ring::hmac;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::secret::Secret;

@@ -72,7 +72,7 @@ pub(crate) fn fetch_chain(url: &ServerUrl) -> Result<Vec<CertificateDer<'static>
 /// Returns an HTTP client for the certificate that the node at `url` vouches for with the cluster key. `None`: it does
 /// not have that key. The one request over an unchecked connection contains nothing secret.
 pub(crate) fn agent_by_cluster_key(url: &ServerUrl, key: &ClusterKey) -> Option<Agent> {
-    let nonce: [u8; 16] = ring::rand::generate(&ring::rand::SystemRandom::new()).ok()?.expose();
+    let nonce: [u8; 16] = aws_lc_rs::rand::generate(&aws_lc_rs::rand::SystemRandom::new()).ok()?.expose();
     let nonce = format!("{:032x}", u128::from_be_bytes(nonce));
     let unchecked = tls::agent(node_config(), Some(Arc::new(KeyVerifier::default())));
     let mut response = unchecked.get(format!("{url}{PROOF_PATH}?nonce={nonce}")).call().ok()?;

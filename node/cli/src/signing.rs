@@ -7,18 +7,14 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, Ed25519KeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use proto::public_key::{self, PublicKey, Scheme, p256_pem};
+use proto::public_key::{self, PublicKey, decode_pem, encode_pem, public_pem};
 use proto::text_file;
-use ring::rand::SystemRandom;
-use ring::signature::{
-    ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair,
-    KeyPair as _, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm,
-};
 
-const BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
-const END: &str = "-----END PRIVATE KEY-----";
+const LABEL: &str = "PRIVATE KEY";
 /// Largest key file in bytes.
 const MAX_FILE: u64 = 64 << 10;
 
@@ -29,8 +25,8 @@ pub(crate) enum KeyError {
     Io { path: PathBuf, source: io::Error },
     /// The file has no private key that can sign bundles.
     #[error(
-        "{} is not an unencrypted private key for ECDSA on P-256 or Ed25519 that begins with {BEGIN}: create one with \
-         `shoal bundle key`, or convert another with `openssl pkcs8 -topk8 -nocrypt`", .0.display()
+        "{} is not an unencrypted private key for ECDSA on P-256 or Ed25519 that begins with -----BEGIN {LABEL}-----: \
+         create one with `shoal bundle key`, or convert another with `openssl pkcs8 -topk8 -nocrypt`", .0.display()
     )]
     InvalidPrivateKey(PathBuf),
     /// The file has no public key.
@@ -65,15 +61,9 @@ impl SigningKey {
     }
 
     fn parse(pem: &str) -> Option<Self> {
-        let text = pem.trim().strip_prefix(BEGIN)?.strip_suffix(END)?;
-        let der = STANDARD.decode(text.split_ascii_whitespace().collect::<String>()).ok()?;
-        // openssl writes Ed25519 keys without the public key, so ring cannot check that the two match.
-        let ed25519 = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).map(Self::Ed25519);
-        let p256 = || {
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &der, &SystemRandom::new())
-                .map(Self::P256)
-        };
-        ed25519.or_else(|_| p256()).ok()
+        let der = decode_pem(LABEL, pem)?;
+        let p256 = || EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &der).map(Self::P256);
+        Ed25519KeyPair::from_pkcs8(&der).map(Self::Ed25519).or_else(|_| p256()).ok()
     }
 
     /// Signs `message` and returns the signature in base64.
@@ -99,33 +89,22 @@ impl TrustedKey {
 
     /// Returns whether `signature`, in base64, is this key's signature of exactly `message`.
     pub(crate) fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
-        let algorithm: &dyn VerificationAlgorithm = match self.key.scheme() {
-            Scheme::P256 => &ECDSA_P256_SHA256_ASN1,
-            Scheme::Ed25519 => &ED25519,
-            Scheme::Rsa => &RSA_PKCS1_2048_8192_SHA256,
-        };
-        let key = UnparsedPublicKey::new(algorithm, self.key.bytes());
-        STANDARD.decode(signature).is_ok_and(|signature| key.verify(message, &signature).is_ok())
+        STANDARD.decode(signature).is_ok_and(|signature| self.key.verifies(message, &signature))
     }
 }
 
 /// Creates a key pair: the private key at `path`, which must not exist, and the public key beside it. Returns the path
 /// of the public key.
 pub(crate) fn create_key_pair(path: &Path) -> Result<PathBuf, KeyError> {
-    let random = SystemRandom::new();
-    let der = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random);
-    let der = der.map_err(|_| KeyError::NoRandomness)?;
-    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, der.as_ref(), &random);
-    let key = key.map_err(|_| KeyError::NoRandomness)?;
-    let text = STANDARD.encode(der.as_ref());
-    let lines = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line).into_owned() + "\n");
-    write_new(path, 0o600, &format!("{BEGIN}\n{}{END}\n", lines.collect::<String>()))?;
+    let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING);
+    let encoded = key.and_then(|key| Ok((key.to_pkcs8v1()?, public_pem(&key)?)));
+    let (private, public_key) = encoded.map_err(|_| KeyError::NoRandomness)?;
+    write_new(path, 0o600, &encode_pem(LABEL, private.as_ref()))?;
     let mut public = path.as_os_str().to_owned();
     public.push(".pub");
     let public = PathBuf::from(public);
     // Without its public key, the private key is useless: nobody could check its signatures.
-    write_new(&public, 0o644, &p256_pem(key.public_key().as_ref()))
-        .inspect_err(|_| drop(std::fs::remove_file(path)))?;
+    write_new(&public, 0o644, &public_key).inspect_err(|_| drop(std::fs::remove_file(path)))?;
     Ok(public)
 }
 

@@ -7,18 +7,15 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::encoding::AsBigEndian as _;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::NodeId;
-use ring::rand::SystemRandom;
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use runtime::data_dir::{make_private, write_private};
 
 /// Name of the file in the data directory.
 const FILE_NAME: &str = "node.key";
-/// Bytes that ring writes before the 32 bytes of the secret key: PKCS#8 version 2 (RFC 8410 §7).
-const SEED_PREFIX: [u8; 4] = [0x04, 0x22, 0x04, 0x20];
-/// Offset of [`SEED_PREFIX`] in the file.
-const SEED_PREFIX_OFFSET: usize = 12;
 /// Largest key file that is read, in bytes.
 const MAX_FILE_SIZE: u64 = 4096;
 
@@ -77,7 +74,8 @@ impl NodeKey {
         let pair = Ed25519KeyPair::from_pkcs8(&pkcs8).map_err(|_| invalid())?;
         let mut public = [0; 32];
         public.copy_from_slice(pair.public_key().as_ref());
-        let seed = extract_seed(&pkcs8).ok_or_else(invalid)?;
+        let seed = pair.seed().and_then(|seed| seed.as_be_bytes()).map_err(|_| invalid())?;
+        let seed = seed.as_ref().try_into().map_err(|_| invalid())?;
         let node = derive_node_id(&public).ok_or_else(invalid)?;
         Ok(Self { pkcs8, seed, public, node })
     }
@@ -108,11 +106,6 @@ impl std::fmt::Debug for NodeKey {
     }
 }
 
-fn extract_seed(pkcs8: &[u8]) -> Option<[u8; 32]> {
-    let rest = pkcs8.get(SEED_PREFIX_OFFSET..)?.strip_prefix(&SEED_PREFIX)?;
-    rest.get(..32)?.try_into().ok()
-}
-
 /// Derives the id of the node with this public key: the first eight bytes of its SHA-256 hash.
 pub fn derive_node_id(public: &[u8; 32]) -> Option<NodeId> {
     let hash = Digest::of(Algorithm::Sha256, public);
@@ -124,6 +117,9 @@ pub fn derive_node_id(public: &[u8; 32]) -> Option<NodeId> {
 mod tests {
     use std::fs::Permissions;
 
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
 
     #[test]
@@ -132,6 +128,20 @@ mod tests {
         let first = NodeKey::open_or_create(dir.path()).expect("made");
         let second = NodeKey::open_or_create(dir.path()).expect("read");
         assert_eq!((first.node(), first.seed()), (second.node(), second.seed()));
+    }
+
+    #[test]
+    fn a_key_that_ring_has_written_opens_unless_it_is_damaged() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let text = "MFECAQEwBQYDK2VwBCIEIE3u3NzZT8lqTVue3gMuXtgPYQgx5DN2HNZz\
+                    uoekjmyOgSEAivtNBdfEoo5cbfraotrXyJAPQJgiQbGZjmiziU2iWwc=";
+        let mut stored = STANDARD.decode(text).expect("base64");
+        write_private(dir.path(), FILE_NAME, &stored).expect("written");
+        let key = NodeKey::open(dir.path()).expect("read");
+        assert_eq!((&key.seed()[..], &key.public()[..]), (&stored[16..48], &stored[51..]));
+        stored[16] ^= 1;
+        std::fs::write(dir.path().join(FILE_NAME), stored).expect("written");
+        assert!(matches!(NodeKey::open(dir.path()), Err(NodeKeyError::InvalidFile { .. })));
     }
 
     #[test]

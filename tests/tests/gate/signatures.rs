@@ -46,7 +46,7 @@ fn only_signed_images_are_pulled() {
     sandbox.run("cosign", &["signing-config", "create", "--out", "services.json"]);
     sandbox.run("cosign", &["trusted-root", "create", "--out", "root.json"]);
     let rsa = ["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"];
-    let ec = ["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"];
+    let ec = ["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-384"];
     // Ed25519 is not tested, because cosign 3.1 cannot verify its own Ed25519 signatures of images.
     let kinds: [(&str, &[&str]); 2] = [("ec", &ec), ("rsa", &rsa)];
     let keys = kinds.map(|(name, arguments)| make_keys(&sandbox, name, arguments));

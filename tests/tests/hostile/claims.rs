@@ -5,10 +5,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use aws_lc_rs::hmac;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 
 use crate::hostile::{assert_alive, root, server};
@@ -193,7 +193,7 @@ fn the_key_id_only_chooses_among_known_keys() {
         assert_eq!(forge.status(&forge.repository, &forge.sign(&header, &forge.claims)), 401, "{kid}");
     }
     // An unknown key that the token itself contains must be refused.
-    let pkcs8 = Ed25519KeyPair::generate_pkcs8(&ring::rand::SystemRandom::new()).expect("a key");
+    let pkcs8 = Ed25519KeyPair::generate_pkcs8(&aws_lc_rs::rand::SystemRandom::new()).expect("a key");
     let stranger = Ed25519KeyPair::from_pkcs8(pkcs8.as_ref()).expect("a key");
     let mut header = forge.header.clone();
     header["jwk"] =

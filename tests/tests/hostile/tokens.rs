@@ -1,8 +1,8 @@
 //! Tests forged and changed tokens.
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
 use serde_json::{Value, json};
 
 use crate::hostile::{assert_alive, root, server};

@@ -1,8 +1,8 @@
 //! The names and bytes of one case. They are new in each case, so that all cases can share one cluster.
 
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 use tests::content::{self, descriptor, json_bytes, media_type, sha256, unique_bytes, unique_number};
 use tests::layout::tar;

@@ -3,10 +3,10 @@
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use clap::Subcommand;
 use proto::admin::iam::{Done, IamCall, IamEntityKind, RobotTokens};
 use proto::oidc::ProviderName;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 
 use super::iam::AccountArgs;

@@ -72,7 +72,7 @@ pub(super) fn self_signed(names: &TlsNames, now_ms: u64) -> Result<CertifiedKey>
 /// Returns the response to a TLS-ALPN-01 challenge (RFC 8737 §3).
 pub(super) fn challenge_response(host: &str, key_authorization: &str, now_ms: u64) -> Result<CertifiedKey> {
     let mut params = params("ACME challenge", &[host.parse()?].into(), now_ms, now_ms + DAY_MS)?;
-    let hash = ring::digest::digest(&ring::digest::SHA256, key_authorization.as_bytes());
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, key_authorization.as_bytes());
     params.custom_extensions = vec![CustomExtension::new_acme_identifier(hash.as_ref())];
     let key = KeyPair::generate()?;
     let signer = sign::any_ecdsa_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;

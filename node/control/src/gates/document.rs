@@ -1,8 +1,9 @@
 //! A gate as a stored setting: its checks, its fields, and what an update of some of them implies for the others.
 
-use gates::gate::{PublicKey, TrustRoot};
+use gates::gate::TrustRoot;
 use proto::finding::Severity;
 use proto::gate::{Exception, Gate, MAX_GATES, ScanCondition, TrustedIdentity, TrustedKey};
+use proto::public_key::PublicKey;
 use proto::settings::DocumentId;
 use serde::Deserialize as _;
 use serde_json::{Value, json};

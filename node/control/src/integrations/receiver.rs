@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
@@ -22,7 +23,6 @@ use proto::identity::RegistryId;
 use proto::integration::{EventFormat, Webhook};
 use proto::secret::SecretKind::{WebhookAuthorization, WebhookSecret, WebhookUrl};
 use proto::settings::DocumentId;
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use store::credential::{CredentialError, StoredCredential};

@@ -3,6 +3,8 @@
 //! Each signing profile has one key. The signatures have cosign's format, so gates and `cosign verify --key` accept
 //! them.
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use cluster::StateReader;
 use cluster_core::document::Document as _;
 use cluster_core::key::RepositoryId;
@@ -15,13 +17,11 @@ use member::secrets::SecretsError;
 use proto::digest::Digest;
 use proto::gate::TrustedKey;
 use proto::identity::RegistryId;
-use proto::public_key::p256_pem;
+use proto::public_key::public_pem;
 use proto::role::Role;
 use proto::secret::{EncryptedSecret, SecretKind};
 use proto::settings::DocumentId;
 use proto::signing::SigningRules;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde::{Deserialize, Serialize};
 use store::cache_rule::cache_prefix_of;
 use store::system_files::attach;
@@ -195,13 +195,12 @@ async fn make_signing_key(
 ) -> Result<StoredKey, SigningError> {
     let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
     let private = private.map_err(|_| SecretsError::NoRandomness)?;
-    let pem = p256_pem(parse_key_pair(private.as_ref())?.public_key().as_ref());
+    let pem = public_pem(&parse_key_pair(private.as_ref())?).map_err(|_| SigningError::Unusable)?;
     let secrets = &store.outbound().secrets;
     let private = secrets.seal(&SecretKind::SigningKey.owner(registry_id, profile), private.as_ref()).await?;
     Ok(StoredKey { pem, private })
 }
 
 fn parse_key_pair(private: &[u8]) -> Result<EcdsaKeyPair, SigningError> {
-    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, private, &SystemRandom::new());
-    pair.map_err(|_| SigningError::Unusable)
+    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, private).map_err(|_| SigningError::Unusable)
 }

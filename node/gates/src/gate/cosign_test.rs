@@ -1,10 +1,11 @@
 use proto::digest::Algorithm;
+use proto::public_key::{KeyError, PublicKey};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::gate::key::{KeyError, PublicKey};
 
-/// Signatures of one image in both formats, made by `openssl` with all kinds of keys.
+/// Signatures of one image in both formats, with all kinds of keys. cosign 2.6 made those on P-384 and P-521, and
+/// openssl the others.
 fn fixtures() -> Value {
     serde_json::from_str(include_str!("signatures_test.json")).unwrap()
 }
@@ -33,13 +34,14 @@ fn bundle(statement: &str, signature: &Value) -> Vec<u8> {
 fn both_forms_are_verified_with_keys_of_all_kinds_and_with_no_others() {
     let (fixtures, images) = (fixtures(), [image("other"), image("image")].into());
     let (payload, statement) = (text(&fixtures["payload"]), text(&fixtures["statement"]));
-    for name in ["p256", "ed25519", "rsa"] {
+    let kinds = ["p256", "p384", "p521", "ed25519", "rsa"];
+    for name in kinds {
         let entry = &fixtures["keys"][name];
         let simple =
             layer(SIMPLE_SIGNING_TYPE, &entry["payload"]).signed(payload.as_bytes(), &images).unwrap();
         let bundle = bundle(&statement, &entry["envelope"]);
         let bundled = layer(BUNDLE_TYPE_PREFIX, &Value::from("")).signed(&bundle, &images).unwrap();
-        for other in ["p256", "ed25519", "rsa"] {
+        for other in kinds {
             let key = PublicKey::read(&text(&fixtures["keys"][other]["pem"])).unwrap();
             for signed in [&simple, &bundled] {
                 assert_eq!(key.verifies(&signed.message, &signed.signature), name == other, "{name} {other}");
@@ -77,9 +79,14 @@ fn what_was_signed_for_another_image_or_says_something_else_is_no_signature() {
 fn what_is_no_key_of_these_kinds_is_refused() {
     let fixtures = fixtures();
     let pem = text(&fixtures["keys"]["p256"]["pem"]);
-    assert!(PublicKey::read(&format!("\n{pem}\n")).is_ok());
+    let key = PublicKey::read(&pem).unwrap();
+    for line_end in ["", " ", "\r\n", "\n\n"] {
+        assert_eq!(PublicKey::read(&format!("\n{}", pem.replace('\n', line_end))), Ok(key.clone()));
+    }
     for wrong in [
-        text(&fixtures["keys"]["p384"]["pem"]),
+        text(&fixtures["refused"]["rsa1024"]),
+        text(&fixtures["refused"]["secp256k1"]),
+        text(&fixtures["refused"]["compressed"]),
         pem.replace("PUBLIC", "PRIVATE"),
         pem.replace("MFkw", "MFkx"),
         pem.repeat(2),

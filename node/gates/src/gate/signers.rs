@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use proto::digest::Digest;
 use proto::gate::{SignatureCondition, TrustedIdentity};
+use proto::public_key::PublicKey;
 
 use super::cosign::{self, Layer};
-use super::key::PublicKey;
 use super::keyless::{Signer, TrustRoot};
 
 /// Maximum number of keyless signatures for which a refusal says why they do not count.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
@@ -19,9 +20,9 @@ use libp2p::core::transport::{DialOpts, ListenerId, Transport, TransportError, T
 use libp2p::identity::Keypair;
 use libp2p::{Multiaddr, PeerId, tls};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn::crypto::{CryptoError, HmacKey};
 use quinn::{ClientConfig, Endpoint, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig};
 use quinn_proto::HashedConnectionIdGenerator;
-use ring::hmac;
 use socket2::{Domain, Socket, Type};
 
 use super::quic_connection::{self, EDGE_KEEP_ALIVE, KeepAlives};
@@ -42,6 +43,23 @@ const MTU_SEARCH_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 type Handshake = BoxFuture<'static, io::Result<(PeerId, StreamMuxerBox)>>;
 type Event = TransportEvent<Handshake, io::Error>;
+
+/// Signs the tokens of stateless resets. libp2p makes quinn implement its trait for the keys of `ring` only.
+struct ResetKey(hmac::Key);
+
+impl HmacKey for ResetKey {
+    fn sign(&self, data: &[u8], signature: &mut [u8]) {
+        signature.copy_from_slice(hmac::sign(&self.0, data).as_ref());
+    }
+
+    fn signature_len(&self) -> usize {
+        self.0.algorithm().digest_algorithm().output_len()
+    }
+
+    fn verify(&self, data: &[u8], signature: &[u8]) -> Result<(), CryptoError> {
+        hmac::verify(&self.0, data, signature).map_err(|_| CryptoError)
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct Config {
@@ -72,7 +90,7 @@ impl Config {
         let secret = |purpose: &[u8]| keypair.derive_secret(purpose).ok_or("the key has no secret");
         let reset_key = hmac::Key::new(hmac::HMAC_SHA256, &secret(b"libp2p quic stateless reset key")?);
         let id_key = u64::from_le_bytes(secret(b"shoal quic connection ids")?[..8].try_into()?);
-        let mut endpoint = EndpointConfig::new(Arc::new(reset_key));
+        let mut endpoint = EndpointConfig::new(Arc::new(ResetKey(reset_key)));
         endpoint
             .supported_versions(vec![1])
             .cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(id_key)));

@@ -49,7 +49,7 @@ pub(super) fn is_offered(connection: &Connection) -> bool {
 }
 
 fn random_text() -> Result<String, ClientError> {
-    let random = ring::rand::generate::<[u8; 32]>(&ring::rand::SystemRandom::new());
+    let random = aws_lc_rs::rand::generate::<[u8; 32]>(&aws_lc_rs::rand::SystemRandom::new());
     let random = random.map_err(|_| ClientError::refused("cannot read random numbers from the system"))?;
     Ok(URL_SAFE_NO_PAD.encode(random.expose()))
 }
