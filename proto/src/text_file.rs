@@ -1,14 +1,16 @@
 //! The one reader for files that users write: settings, policies, passwords, keys and certificates.
 //!
-//! It takes what editors and shells save: UTF-8 with or without a byte order mark, UTF-16, and CRLF. Messages never
-//! repeat the content, which may be a secret. The caller opens the file, and adds its name to messages.
+//! It takes what editors and shells save: UTF-8 with or without a byte order mark, UTF-16 with one, and CRLF. Messages
+//! never repeat the content, which may be a secret. The caller opens the file, and adds its name to messages.
 
+use std::borrow::Cow;
 use std::io::{self, Read};
 
+use encoding_rs::UTF_8;
 use serde::de::IgnoredAny;
 
 /// Character with which some editors begin a file.
-pub const BYTE_ORDER_MARK: char = '\u{feff}';
+const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// Usual limit for a file that you write, such as a policy or the settings, in bytes.
 pub const MAX_SIZE: u64 = 1 << 20;
@@ -29,17 +31,23 @@ fn invalid(message: String) -> io::Error {
 
 /// Reads at most `max_bytes` and returns the text, with `\n` at the end of lines.
 pub fn read(file: impl Read, max_bytes: u64) -> io::Result<String> {
-    read_with_mark(file, max_bytes).map(|text| without_mark(&text).to_owned())
+    decode(&read_bytes(file, max_bytes)?)
 }
 
 /// Like [`read`], but keeps the byte order mark of UTF-8. For logins: a password that was set from such a file by an
 /// earlier release has the mark, and nodes accept both forms.
 pub fn read_with_mark(file: impl Read, max_bytes: u64) -> io::Result<String> {
+    let bytes = read_bytes(file, max_bytes)?;
+    let mark = if bytes.starts_with(BYTE_ORDER_MARK.as_bytes()) { BYTE_ORDER_MARK } else { "" };
+    Ok(mark.to_owned() + &decode(&bytes)?)
+}
+
+fn read_bytes(file: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if file.take(max_bytes + 1).read_to_end(&mut bytes)? as u64 > max_bytes {
         return Err(invalid(format!("it is longer than {max_bytes} bytes")));
     }
-    Ok(decode(bytes)?.replace("\r\n", "\n"))
+    Ok(bytes)
 }
 
 pub fn without_mark(text: &str) -> &str {
@@ -65,31 +73,27 @@ pub fn space_warning(secret: &str) -> Option<&'static str> {
         .then_some("the secret in the file begins or ends with a space, which counts as part of it")
 }
 
-fn decode(bytes: Vec<u8>) -> io::Result<String> {
+/// Returns the text of a file that its user cannot correct, such as one in an image. Invalid bytes become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+fn decode(bytes: &[u8]) -> io::Result<String> {
     if let Some((_, kind)) = BINARY_KINDS.iter().find(|(start, _)| bytes.starts_with(start)) {
         return Err(invalid(format!("it is {kind}: save it as plain text")));
     }
-    match bytes[..] {
-        [0xff, 0xfe, ..] => from_utf16(&bytes[2..], u16::from_le_bytes),
-        [0xfe, 0xff, ..] => from_utf16(&bytes[2..], u16::from_be_bytes),
-        // Without a mark, UTF-16 shows by the zero byte in each ASCII character.
-        [1..=127, 0, 1..=255, 0, ..] => from_utf16(&bytes, u16::from_le_bytes),
-        [0, 1..=127, 0, 1..=255, ..] => from_utf16(&bytes, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).map_err(|error| {
-            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-            invalid(format!("line {line} is not UTF-8: save the file as UTF-8"))
-        }),
-    }
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>();
-    let text = text.ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| {
-        invalid("it begins as UTF-16, but does not go on so: save the file as UTF-8".to_owned())
-    })
+    // A byte order mark replaces UTF-8.
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    // UTF-16 without a mark can be valid UTF-8, with a zero byte in each ASCII character.
+    let Some(at) = text.find(|c| c == '\0' || is_malformed && c == char::REPLACEMENT_CHARACTER) else {
+        return Ok(text.replace("\r\n", "\n"));
+    };
+    let line = 1 + text[..at].matches('\n').count();
+    let cause = match text[at..].starts_with('\0') {
+        true => "has a zero byte, as in UTF-16 without a byte order mark".to_owned(),
+        false => format!("is not {}", encoding.name()),
+    };
+    Err(invalid(format!("line {line} {cause}: save the file as UTF-8")))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
@@ -180,8 +184,6 @@ mod tests {
             "\u{feff}grüß\r\nb\r\n".as_bytes().to_vec(),
             utf16("\u{feff}grüß\r\nb\r\n", u16::to_le_bytes),
             utf16("\u{feff}grüß\nb\n", u16::to_be_bytes),
-            utf16("grüß\r\nb\r\n", u16::to_le_bytes),
-            utf16("grüß\nb\n", u16::to_be_bytes),
         ] {
             assert_eq!(read(&saved[..], 100).unwrap(), "grüß\nb\n", "{saved:?}");
         }
@@ -194,7 +196,8 @@ mod tests {
             (&b"a\ngr\xfc\xdf"[..], "line 2 is not UTF-8"),
             (b"PK\x03\x04", "ZIP archive"),
             (b"{\\rtf1", "RTF"),
-            (b"\xff\xfea\0b", "UTF-16"),
+            (b"\xff\xfea\0b", "line 1 is not UTF-16"),
+            (b"a\0b\0", "UTF-16 without a byte order mark"),
             (b"0123456789", "longer than 9 bytes"),
         ] {
             let error = read(saved, 9).unwrap_err().to_string();

@@ -1,7 +1,7 @@
 //! Parses the feeds of CISA, NVD and FIRST, in the formats that they publish.
 
 use std::fmt;
-use std::io::{BufRead as _, BufReader, Read};
+use std::io::{BufReader, ErrorKind, Read};
 
 use flate2::read::MultiGzDecoder;
 use serde::de::{Error as _, SeqAccess, Visitor};
@@ -50,11 +50,11 @@ pub(super) fn parse_kev(file: impl Read) -> Result<FeedContent, ImportError> {
         added: proto::day::Day,
     }
     let invalid = |reason: String| ImportError::Format("CISA's catalog in JSON", reason);
-    let mut file = BufReader::new(file.take(MAX_TABLE_SIZE));
-    if file.fill_buf().map_err(ImportError::Read)?.starts_with("\u{feff}".as_bytes()) {
-        file.consume(3);
-    }
-    let catalog: Catalog = serde_json::from_reader(file).map_err(|error| invalid(error.to_string()))?;
+    let text = proto::text_file::read(file, MAX_TABLE_SIZE).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => invalid(error.to_string()),
+        _ => ImportError::Read(error),
+    })?;
+    let catalog: Catalog = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
     let changed = Timestamp::parse(&catalog.date_released).ok_or_else(|| invalid("it has no date".into()))?;
     let entries = catalog.vulnerabilities.into_iter().filter(|entry| is_cve(entry.id.trim()));
     let facts =

@@ -65,7 +65,7 @@ impl FromStr for ExternalAccount {
     fn from_str(text: &str) -> Result<Self, &'static str> {
         const EXPECTED: &str =
             "expected one line KEY-ID:HMAC-KEY, with the key in Base64 as the authority gives it";
-        let (id, key) = text.trim_start_matches('\u{feff}').trim().rsplit_once(':').ok_or(EXPECTED)?;
+        let (id, key) = text.trim().rsplit_once(':').ok_or(EXPECTED)?;
         let key = key.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
         let key = URL_SAFE_NO_PAD.decode(key).ok().filter(|key| !key.is_empty()).ok_or(EXPECTED)?;
         if id.is_empty() || id.contains(char::is_control) {

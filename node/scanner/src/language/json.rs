@@ -30,9 +30,9 @@ pub(super) fn text(value: Option<Lenient<String>>) -> Option<String> {
 
 /// Parses a document, with or without a byte order mark.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    check(bytes)?;
-    serde_json::from_slice(bytes).map_err(|error| error.to_string())
+    let text = proto::text_file::decode_lossy(bytes);
+    check(text.as_bytes())?;
+    serde_json::from_str(&text).map_err(|error| error.to_string())
 }
 
 /// Checks the limits before anything is built from the document.
