@@ -123,8 +123,8 @@ impl HostsFile {
     pub(super) fn add_certificates(&mut self, names: &[String]) {
         let has_file = *self != Self::default();
         // A file that a mirror names is no certificate of the server.
-        let of_hosts = Vec::from_iter(self.hosts.iter().map(|host| host.lines("", "header")));
-        let is_free = |name: &&String| of_hosts.iter().all(|lines| !lines.contains(&format!("{name}\"")));
+        let of_hosts = || self.hosts.iter().flat_map(|host| host.settings.values());
+        let is_free = |name: &&String| !of_hosts().any(|value| names_file(value, name));
         let names = Vec::from_iter(names.iter().filter(is_free).cloned());
         let authorities = names.iter().filter(|name| name.ends_with(".crt")).cloned().map(Value::from);
         let pairs = names.iter().filter_map(|name| {
@@ -218,16 +218,18 @@ impl HostsFile {
     }
 
     pub(super) fn text(&self) -> String {
-        let mut text = String::new();
-        if !self.server.url.is_empty() {
-            text += &format!("server = {}\n", quoted(&self.server.url));
+        let url = Some(&self.server.url).filter(|url| !url.is_empty());
+        let server = url.map(|url| table_of("server", url.as_str())).unwrap_or_default();
+        // One document for each table: a `Table` sorts the hosts, and leaves out the line of a host that has only
+        // headers. containerd skips a host without that line.
+        let mut documents = vec![self.server.settings.clone()];
+        for Host { url, settings } in &self.hosts {
+            let mut plain = settings.clone();
+            let header = plain.remove("header").map(|header| table_of("header", header));
+            let tables = [plain].into_iter().chain(header);
+            documents.extend(tables.map(|table| table_of("host", table_of(url, table))));
         }
-        text += &self.server.lines("", "header");
-        for host in &self.hosts {
-            let name = format!("host.{}", quoted(&host.url));
-            text += &format!("\n[{name}]\n{}", host.lines("  ", &format!("{name}.header")));
-        }
-        text
+        server.to_string() + &documents.iter().map(Table::to_string).collect::<Vec<_>>().join("\n")
     }
 }
 
@@ -262,24 +264,17 @@ impl Host {
         let named = self.settings.get("capabilities").and_then(Value::as_array);
         named.is_none_or(|all| all.is_empty() || all.contains(&"push".into()))
     }
+}
 
-    /// Formats the settings. `header_table` is the name of the table of headers, which has to come last.
-    fn lines(&self, indent: &str, header_table: &str) -> String {
-        // JSON writes texts, booleans and their lists as TOML does.
-        let line = |key: &str, value: &Value| {
-            format!("{indent}{key} = {}\n", serde_json::to_string(value).unwrap_or_default())
-        };
-        let plain = self.settings.iter().filter(|(key, _)| *key != "header");
-        let mut text: String = plain.map(|(key, value)| line(key, value)).collect();
-        if let Some(Value::Table(header)) = self.settings.get("header") {
-            text += &format!("{indent}[{header_table}]\n");
-            for (name, value) in header {
-                let is_bare = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-                text += &format!("  {}", line(&if is_bare { name.clone() } else { quoted(name) }, value));
-            }
-        }
-        text
+fn names_file(value: &Value, name: &str) -> bool {
+    match value {
+        Value::Array(all) => all.iter().any(|one| names_file(one, name)),
+        _ => value.as_str().is_some_and(|path| path.ends_with(name)),
     }
+}
+
+fn table_of(key: &str, value: impl Into<Value>) -> Table {
+    Table::from_iter([(key.to_owned(), value.into())])
 }
 
 /// Returns the settings that containerd knows, and adds the others to `skipped`.
@@ -300,7 +295,7 @@ fn checked(table: Table, skipped: &mut Vec<String>) -> Result<Table, String> {
             "header" => value.as_table().is_some_and(|all| all.values().all(is_texts)),
             "dial_timeout" => value.as_str().is_some_and(is_duration),
             _ => {
-                skipped.push(format!("the unknown setting {}", quoted(&key)));
+                skipped.push(format!("the unknown setting {key:?}"));
                 continue;
             }
         };
@@ -348,9 +343,9 @@ fn is_url(url: &str) -> bool {
     })
 }
 
-/// Formats a TOML string. JSON escapes are valid in TOML.
+/// Formats a TOML string.
 pub(super) fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    Value::from(text).to_string()
 }
 
 #[cfg(test)]

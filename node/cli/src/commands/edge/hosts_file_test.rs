@@ -1,23 +1,27 @@
 use super::*;
 
-const NODE: &str = "[host.\"https://node\"]\n  ca = \"/node.crt\"\n  capabilities = [\"pull\",\"resolve\"]\n  \
-                    [host.\"https://node\".header]\n    Authorization = \"Basic eDp5\"\n";
+const NODE: &str = "[host.\"https://node\"]\nca = \"/node.crt\"\ncapabilities = [\"pull\", \"resolve\"]\n\n\
+                    [host.\"https://node\".header]\nAuthorization = \"Basic eDp5\"\n";
 /// The mirrors are not in alphabetical order.
 const FORMER: &str = r#"server = "http://vendor.example/api"
 ca = "root.pem"
 override_path = true
+
 [header]
-  "x.team" = ["a","b"]
+"x.team" = ["a", "b"]
 
 [host."https://z.example"]
-  client = [["me.cert","me.key"],"both.pem"]
-  dial_timeout = "1m0.5s"
-  skip_verify = true
-  [host."https://z.example".header]
-    Authorization = "Bearer z"
+client = [["me.cert", "me.key"], "both.pem"]
+dial_timeout = "1m0.5s"
+skip_verify = true
+
+[host."https://z.example".header]
+Authorization = "Bearer z"
 
 [host."a.example:5000"]
-  capabilities = ["pull"]
+
+[host."a.example:5000".header]
+only = "\u007F"
 "#;
 
 fn mirror() -> Mirror {
@@ -67,7 +71,7 @@ fn the_former_servers_follow_the_node_in_their_order_and_with_their_settings() {
 #[test]
 fn without_a_fallback_no_former_server_stays_and_each_is_named() {
     for (route, capabilities) in
-        [(Route::NoFallback, "capabilities = [\"pull\",\"resolve\"]\n"), (Route::OwnName, "")]
+        [(Route::NoFallback, "capabilities = [\"pull\", \"resolve\"]\n"), (Route::OwnName, "")]
     {
         let (text, notes) = installed(FORMER, "vendor.example", route);
         assert_eq!(text, format!("server = \"https://node\"\nca = \"/node.crt\"\n{capabilities}\n{NODE}"));
@@ -83,11 +87,11 @@ fn a_former_entry_of_the_node_moves_to_the_front_and_keeps_its_other_settings() 
             "[host.a]\n[host.'{url}']\nclient = 'me.pem'\nheader = {{ authorization = 'old', x = 'y' }}"
         );
         let (text, _) = installed(&former, "quay.io", Route::NodeFirst);
-        let node = "[host.\"https://node\"]\n  ca = \"/node.crt\"\n  client = \"me.pem\"\n  \
-                    [host.\"https://node\".header]\n    Authorization = \"Basic eDp5\"\n    x = \"y\"\n";
-        assert_eq!(text, format!("server = \"https://quay.io\"\n\n{node}\n[host.\"a\"]\n"));
+        let node = "[host.\"https://node\"]\nca = \"/node.crt\"\nclient = \"me.pem\"\n\n\
+                    [host.\"https://node\".header]\nAuthorization = \"Basic eDp5\"\nx = \"y\"\n";
+        assert_eq!(text, format!("server = \"https://quay.io\"\n\n{node}\n[host.a]\n"));
         let (text, _) = installed(&former, "quay.io", Route::NoFallback);
-        assert_eq!(text.matches("capabilities = [\"pull\",\"resolve\"]\n").count(), 2, "{text}");
+        assert_eq!(text.matches("capabilities = [\"pull\", \"resolve\"]\n").count(), 2, "{text}");
     }
 }
 
@@ -114,7 +118,7 @@ fn nothing_is_copied_that_would_make_containerd_ignore_our_file() {
     }
     let text = "\u{feff}Server = 'a'\r\n[host.b]\r\ncapabilities = ['Pull', 'referrers']\r\n[host.b.auth]\r\nuser = 'c'";
     let (file, skipped) = HostsFile::parse(text).unwrap();
-    assert_eq!(file.text(), "server = \"a\"\n\n[host.\"b\"]\n  capabilities = [\"pull\"]\n");
+    assert_eq!(file.text(), "server = \"a\"\n\n[host.b]\ncapabilities = [\"pull\"]\n");
     assert_eq!(skipped.len(), 2, "{skipped:?}");
 }
 
@@ -122,12 +126,12 @@ fn nothing_is_copied_that_would_make_containerd_ignore_our_file() {
 fn the_server_gets_the_certificates_of_its_folder_unless_it_has_some() {
     let names = ["both.cert", "me.cert", "me.key", "shoal.crt"].map(str::to_owned);
     for (former, expected) in [
-        ("", "ca = [\"shoal.crt\"]\nclient = [[\"both.cert\",\"both.cert\"],[\"me.cert\",\"me.key\"]]\n"),
+        ("", "ca = [\"shoal.crt\"]\nclient = [[\"both.cert\", \"both.cert\"], [\"me.cert\", \"me.key\"]]\n"),
         (
             "[host.mirror]\nca = 'shoal.crt'\nclient = [['me.cert', 'me.key']]",
-            "\n[host.\"mirror\"]\n  ca = \"shoal.crt\"\n  client = [[\"me.cert\",\"me.key\"]]\n",
+            "\n[host.mirror]\nca = \"shoal.crt\"\nclient = [[\"me.cert\", \"me.key\"]]\n",
         ),
-        ("ca = '/own.pem'", "ca = \"/own.pem\"\nclient = [[\"me.cert\",\"me.key\"]]\n"),
+        ("ca = '/own.pem'", "ca = \"/own.pem\"\nclient = [[\"me.cert\", \"me.key\"]]\n"),
     ] {
         let (mut file, _) = HostsFile::parse(former).unwrap();
         file.add_certificates(&names);
