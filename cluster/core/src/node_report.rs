@@ -44,6 +44,8 @@ pub struct NodeReport {
     pub cannot_append: bool,
     /// Why the node cannot use the cluster's bucket.
     pub bucket_failure: Option<String>,
+    /// Whether that is because the bucket has no room.
+    pub is_bucket_full: bool,
     /// The cache in which a fetch has lately found no room, and why its images stay.
     pub crowded_cache: Option<String>,
     /// Registries and names of at most [`MAX_STUCK_TAGS`] tags that are [stuck](crate::plan::cool_down::is_stuck). Only

@@ -38,6 +38,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         cannot_store,
         cannot_append,
         bucket_failure,
+        is_bucket_full,
         crowded_cache,
         stuck_tags,
         refused_logins,
@@ -71,6 +72,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         cannot_store,
         cannot_append,
         bucket_failure,
+        is_bucket_full,
         crowded_cache,
         stuck_tags: stuck_tags
             .into_iter()
@@ -105,6 +107,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         cannot_store,
         cannot_append,
         bucket_failure,
+        is_bucket_full,
         crowded_cache,
         stuck_tags,
         refused_logins,
@@ -136,6 +139,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         cannot_store,
         cannot_append,
         bucket_failure,
+        is_bucket_full,
         crowded_cache,
         stuck_tags: stuck_tags
             .into_iter()
@@ -196,7 +200,8 @@ mod tests {
         let report = NodeReport {
             cannot_store: true,
             cannot_append: true,
-            bucket_failure: Some("denied".to_owned()),
+            bucket_failure: Some("full".to_owned()),
+            is_bucket_full: true,
             crowded_cache: Some("hub/app".to_owned()),
             stuck_tags: vec![("000000000001/home".to_owned(), "hub/app:v1".to_owned())],
             refused_logins: vec![RefusedLogin {

@@ -9,9 +9,6 @@ use crate::backup::{AbandonedBackup, Ancestry};
 use crate::secret::EncryptedSecret;
 use crate::size;
 
-/// Words in the reason of each failure for which a bucket lacks space. Nodes report their failures as texts.
-pub const BUCKET_IS_FULL: &str = "the bucket is full";
-
 /// A bucket, and how nodes log in to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BucketLocation {

@@ -8,6 +8,7 @@ use blobs::BlobCopy;
 use cluster_core::plan::bucket::expired_backups;
 use cluster_core::state;
 use cluster_core::state::bucket::MAX_WRITE_MS;
+use outgoing::BucketError;
 use proto::admin::bucket::BucketBackup;
 use proto::backup::Ancestry;
 use proto::bucket::layout::backup_object;
@@ -33,7 +34,20 @@ pub(crate) async fn run(
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
     let Some(job) = BucketJob::start(store).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
-    let ((listing, ancestry), client) = (expiry::run(&job).await?, &job.bucket.client);
+    let result = save(&job, is_requested, progress).await;
+    if let Err(JobError::Bucket(BucketError::Full(_))) = result {
+        expiry::run(&job, true).await?;
+    }
+    result
+}
+
+async fn save(
+    job: &BucketJob<'_>,
+    is_requested: bool,
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    let store = job.store;
+    let ((listing, ancestry), client) = (expiry::run(job, false).await?, &job.bucket.client);
     let (names, reader, began) = (listing.names(), store.metadata().read().await?, Instant::now());
     let time_ms = state::log_time(&reader)?;
     // A restore takes the newest backup, so that must not be an abandoned one.
@@ -60,7 +74,7 @@ pub(crate) async fn run(
     let (waiting, export) = read_state(store, ancestry.clone()).await?;
     let object = metadata::send(store, client, &job.key, &name, export).await?;
     let sending = began.elapsed();
-    if let Some(reason) = wait_for_blobs(&job, waiting, time_ms, progress).await? {
+    if let Some(reason) = wait_for_blobs(job, waiting, time_ms, progress).await? {
         return Ok(JobResult {
             is_complete: false,
             summary: format!("{reason}, so the backup begins again"),

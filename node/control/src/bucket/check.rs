@@ -88,7 +88,7 @@ pub(super) async fn find_faults(
     while let Some((digest, result)) = checks.next().await {
         match result {
             Ok(()) => {}
-            Err(outage @ ObjectError::Unavailable(_)) => return Err(outage),
+            Err(outage @ (ObjectError::Unavailable(_) | ObjectError::Full(_))) => return Err(outage),
             Err(fault) => faults.push(ObjectFault { digest: digest.to_string(), reason: fault.to_string() }),
         }
     }

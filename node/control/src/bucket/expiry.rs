@@ -1,10 +1,8 @@
 //! Deletes old backups of the metadata. It writes nothing to the bucket, so a full one can be emptied.
 
 use cluster_core::plan::bucket::expired_backups;
-use cluster_core::record::Job;
 use cluster_core::state;
 use copies::bucket::CurrentBucket;
-use proto::admin::bucket::BUCKET_IS_FULL;
 use proto::backup::Ancestry;
 use proto::bucket::layout::backup_object;
 
@@ -18,7 +16,11 @@ use crate::job_run::error::JobError;
 /// Returns the backups from before the deletion, and how the cluster is related to them.
 ///
 /// Backups usually expire as new ones appear. In a full bucket none does, so there they also expire by their age.
-pub(super) async fn run<'a>(job: &'a BucketJob<'_>) -> Result<(Listing<'a>, Ancestry), JobError> {
+/// `is_full`: the caller has found the bucket so. Otherwise the nodes are asked.
+pub(super) async fn run<'a>(
+    job: &'a BucketJob<'_>,
+    is_full: bool,
+) -> Result<(Listing<'a>, Ancestry), JobError> {
     let listing = Place::Bucket(&job.bucket.client, &job.key).list().await?;
     let (current, now_ms) = {
         let reader = job.store.metadata().read().await?;
@@ -31,7 +33,7 @@ pub(super) async fn run<'a>(job: &'a BucketJob<'_>) -> Result<(Listing<'a>, Ance
     let limit = backup_name(now_ms.saturating_sub(KEPT_MS));
     let old: Vec<&str> =
         names.iter().copied().filter(|name| **name < *limit && !expired.contains(name)).collect();
-    if !old.is_empty() && is_full(job).await? {
+    if !old.is_empty() && (is_full || is_full_for_a_node(job).await) {
         expired.extend(old);
     }
     let expired = listing.spare_last_good(&ancestry, &names, expired).await?;
@@ -39,13 +41,7 @@ pub(super) async fn run<'a>(job: &'a BucketJob<'_>) -> Result<(Listing<'a>, Ance
     Ok((listing, ancestry))
 }
 
-/// Whether the bucket has lately refused a blob of any node, or the last backup, for lack of space.
-async fn is_full(job: &BucketJob<'_>) -> Result<bool, JobError> {
+async fn is_full_for_a_node(job: &BucketJob<'_>) -> bool {
     let statuses = job.store.metadata().member_statuses(REPORT_TIMEOUT).await;
-    let backup =
-        state::job::job(&job.store.metadata().read_local()?, &Job::BucketBackup)?.unwrap_or_default();
-    let of_nodes = statuses.values().filter_map(|status| status.report.bucket_failure.as_ref());
-    Ok(of_nodes
-        .chain(backup.ended.last().map(|ended| &ended.summary))
-        .any(|reason| reason.contains(BUCKET_IS_FULL)))
+    statuses.values().any(|status| status.report.is_bucket_full)
 }

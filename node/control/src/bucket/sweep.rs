@@ -49,7 +49,7 @@ struct Listed {
 
 pub(crate) async fn run(store: &Store, progress: &JobProgress) -> Result<JobResult, JobError> {
     let Some(job) = BucketJob::start(store).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
-    expiry::run(&job).await?;
+    expiry::run(&job, false).await?;
     let mut objects = list_blobs(&job).await?;
     let reader = store.metadata().read().await?;
     let mut result = BucketSweep { time_ms: state::log_time(&reader)?, ..BucketSweep::default() };

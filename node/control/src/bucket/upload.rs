@@ -47,8 +47,10 @@ impl Upload {
         if home.failure().is_none() {
             tracing::warn!(%digest, reason = %error_chain(&error), "cannot upload a blob to the bucket: it stays on the disks");
         }
-        if matches!(error, JobError::Bucket(_) | JobError::Object(_)) {
-            home.record_upload(self.copy.size, Some(ObjectError::unavailable(error)));
+        match error {
+            JobError::Bucket(error) => home.record_upload(self.copy.size, Some(error.into())),
+            JobError::Object(error) => home.record_upload(self.copy.size, Some(error)),
+            _ => {}
         }
         false
     }

@@ -57,6 +57,7 @@ impl PeriodicTask for NodeReporter {
             cannot_store: !self.readiness.latest().can_store(),
             cannot_append: !self.readiness.latest().can_append(),
             bucket_failure: self.upstreams.store().copies().bucket().failure(),
+            is_bucket_full: self.upstreams.store().copies().bucket().is_full(),
             stuck_tags: self.upstreams.watch_metrics().stuck.lock().clone(),
             crowded_cache: store::eviction::crowded_cache(self.upstreams.store())
                 .as_ref()

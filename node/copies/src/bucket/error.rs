@@ -12,6 +12,8 @@ pub enum ObjectError {
     Damaged(Arc<str>),
     #[error("{0}")]
     Archived(Arc<str>),
+    #[error("{0}")]
+    Full(Arc<str>),
     /// An outage, which says nothing about the object.
     #[error("{0}")]
     Unavailable(Arc<str>),
@@ -32,6 +34,7 @@ impl From<BucketError> for ObjectError {
         match error {
             BucketError::NoObject(_) | BucketError::WrongSize(_) => Self::Damaged(error.to_string().into()),
             BucketError::Archived(_) => Self::Archived(error.to_string().into()),
+            BucketError::Full(_) => Self::Full(error.to_string().into()),
             error => Self::unavailable(error),
         }
     }

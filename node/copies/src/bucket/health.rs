@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use proto::admin::bucket::BUCKET_IS_FULL;
 use proto::bucket::layout::Owner;
 use tokio::time::Instant;
 
@@ -57,8 +56,7 @@ impl Health {
     /// A full bucket still takes small blobs, so these do not end its failure.
     pub(super) fn set_upload_result(&mut self, size: u64, error: Option<ObjectError>) {
         if error.is_some() || size >= self.refused_bytes {
-            let is_full = error.as_ref().is_some_and(|error| error.to_string().contains(BUCKET_IS_FULL));
-            self.refused_bytes = if is_full { size } else { 0 };
+            self.refused_bytes = if matches!(error, Some(ObjectError::Full(_))) { size } else { 0 };
             self.write = error.map(|error| (Instant::now() + FAILURE_TIME, error));
         }
     }
@@ -86,13 +84,15 @@ pub(super) fn judge_owner(owner: Option<Owner>, own_id: Option<&str>) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use outgoing::BucketError;
+
     use super::*;
 
     #[test]
     fn a_small_upload_ends_any_failure_but_that_of_a_full_bucket() {
-        for (reason, stays) in [(BUCKET_IS_FULL, true), ("no route", false)] {
+        for (error, stays) in [(BucketError::Full(String::new()), true), (BucketError::WrongClock, false)] {
             let mut health = Health::default();
-            health.set_upload_result(100, Some(ObjectError::Unavailable(reason.into())));
+            health.set_upload_result(100, Some(error.into()));
             health.set_upload_result(99, None);
             assert_eq!(health.failure().is_some(), stays);
             health.set_upload_result(100, None);

@@ -88,6 +88,11 @@ impl HomeBucket {
         self.health.lock().failure().map(ToString::to_string)
     }
 
+    /// Whether [`Self::failure`] is that the bucket has no room.
+    pub fn is_full(&self) -> bool {
+        matches!(self.health.lock().failure(), Some(ObjectError::Full(_)))
+    }
+
     /// Whether `OWNER` was right at its last reading.
     pub fn is_trusted(&self) -> bool {
         self.health.lock().owner.as_ref().is_some_and(|check| check.result.is_ok())

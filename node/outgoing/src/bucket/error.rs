@@ -2,7 +2,6 @@
 
 use std::error::Error;
 
-use proto::admin::bucket::BUCKET_IS_FULL;
 use proto::bucket::BucketKind;
 
 use super::connector::{ErrorResponse, FailureCause, RequestFailure, printable};
@@ -44,7 +43,7 @@ pub enum BucketError {
     #[error("the bucket received other bytes than were sent: check the network and the proxy")]
     WrongChecksum,
     #[error(
-        "{BUCKET_IS_FULL} ({0}): raise its quota. Deleted images free room only after a later backup has succeeded"
+        "the bucket is full ({0}): raise its quota. Deleted images free room only after a later backup has succeeded"
     )]
     Full(String),
     /// Has the names of the missing permissions.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::admin::bucket::{BUCKET_IS_FULL, BucketMode, BucketSummary};
+use proto::admin::bucket::{BucketMode, BucketSummary};
 use proto::identity::NodeId;
 
 use super::facts::ClusterFacts;
@@ -32,7 +32,7 @@ pub fn bucket_failures<'a>(reports: impl Iterator<Item = (NodeId, &'a NodeReport
 fn fails(bucket: &BucketSummary, facts: &ClusterFacts) -> Option<Problem> {
     let reason =
         bucket_failures(facts.nodes.iter().map(|node| (node.node, &node.report))).into_iter().next()?;
-    let remedy = match reason.contains(BUCKET_IS_FULL) {
+    let remedy = match facts.nodes.iter().any(|node| node.report.is_bucket_full) {
         true => {
             "Backups keep the blobs of deleted images. They expire after 7 days, but the last good one stays: if that holds the \
              space, delete its object in backups/. This shows how much only backups need:"

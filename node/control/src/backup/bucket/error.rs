@@ -50,6 +50,9 @@ pub enum BucketBackupError {
 
 impl From<BucketBackupError> for JobError {
     fn from(error: BucketBackupError) -> Self {
-        Self::Integration(Box::new(error))
+        match error {
+            BucketBackupError::Bucket(error) => Self::Bucket(error),
+            error => Self::Integration(Box::new(error)),
+        }
     }
 }
