@@ -25,6 +25,7 @@ pub mod digest;
 pub mod disk_usage;
 pub mod ecr;
 pub mod encrypted_backup;
+pub mod error_cause;
 pub mod finding;
 pub mod gate;
 pub mod grant;

@@ -134,8 +134,6 @@ pub fn default_cache_prefix(upstream: &str) -> String {
     }
 }
 
-/// Begins the message of a mirror that has no cache of the wanted registry. Commands recognize the error by it.
-pub const UNKNOWN_MIRROR_HOST: &str = "the registry in `ns` has no cache here";
 /// Warning of a mirror to a caller that may not cause fetches. Commands recognize it.
 pub const CACHED_IMAGES_ONLY: &str = "cached images only";
 

@@ -181,7 +181,7 @@ impl Client {
                     is_repeated = true;
                 }
                 // The earlier attempt may have succeeded, and another client may have changed the result since.
-                Err(ClientError::Refused { message }) if is_repeated => {
+                Err(ClientError::Refused { message, .. }) if is_repeated => {
                     return Err(ClientError::refused(format!(
                         "{message}; an earlier attempt timed out and may have succeeded: check the result"
                     )));
@@ -311,7 +311,7 @@ impl Client {
             return Ok(response);
         }
         Err(match serde_json::from_slice::<ErrorBody>(&self.read_body(response)?) {
-            Ok(problem) => ClientError::refused(problem.message),
+            Ok(ErrorBody { message }) => ClientError::Refused { message, status: Some(status), cause: None },
             Err(_) if status == StatusCode::UNAUTHORIZED => ClientError::refused("user or password is wrong"),
             Err(_) => self.unexpected_response(format!("HTTP {status}")),
         })

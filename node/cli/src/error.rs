@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 
 use proto::backup_file::BackupFileError;
 use proto::bundle::BundleError;
+use proto::error_cause::ErrorCause;
 use proto::image_manifests::TooManyManifests;
 use ureq::Timeout;
+use ureq::http::StatusCode;
 
 use crate::bundle_file::BundleFileError;
 use crate::context::ContextError;
@@ -27,6 +29,9 @@ pub(crate) enum ClientError {
     Refused {
         /// Reason from the node's response, or from the command.
         message: String,
+        /// `None`: the reason is from the command.
+        status: Option<StatusCode>,
+        cause: Option<ErrorCause>,
     },
     /// The response does not come from a Shoal node, or comes from a very different release.
     #[error("{url} is not a Shoal node, or its release lacks this command ({problem})")]
@@ -93,13 +98,13 @@ pub(crate) fn unless_withheld<T>(
 impl ClientError {
     /// Whether a node has refused recalled content. See [`proto::admin::recall::Recalled`].
     pub(crate) fn is_recall(&self) -> bool {
-        matches!(self, Self::Refused { message } if message.starts_with("recalled: "))
+        matches!(self, Self::Refused { cause: Some(ErrorCause::Recall), .. })
     }
 
     /// Returns the words after "it is", if a recall or a gate has refused the content.
     pub(crate) fn withheld(&self) -> Option<String> {
         match self {
-            Self::Refused { message } if message.starts_with("gate ") => {
+            Self::Refused { message, cause: Some(ErrorCause::Gate), .. } => {
                 Some(format!("refused by the {message}"))
             }
             _ => self.is_recall().then(|| self.to_string()),
@@ -107,7 +112,12 @@ impl ClientError {
     }
 
     pub(crate) fn refused(message: impl Into<String>) -> Self {
-        Self::Refused { message: message.into() }
+        Self::Refused { message: message.into(), status: None, cause: None }
+    }
+
+    /// Whether a node has refused the request with this status.
+    pub(crate) fn has_status(&self, wanted: StatusCode) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == Some(wanted))
     }
 
     /// Error for a file of the system that cannot be written or deleted.

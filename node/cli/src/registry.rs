@@ -288,7 +288,7 @@ impl Registry {
                 Ok(TagResult::Changed(current.and_then(|tag| tag.trim_matches('"').parse().ok())))
             }
             status if status.is_client_error() => match self.response_error(response) {
-                ClientError::Refused { message } => Ok(TagResult::Refused(message)),
+                ClientError::Refused { message, .. } => Ok(TagResult::Refused(message)),
                 error => Err(error),
             },
             _ => self.check_status(response).map(|_| TagResult::Done),

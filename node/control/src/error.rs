@@ -43,6 +43,8 @@ pub enum Error {
     NoRepository,
     #[error("there is no such image, or it cannot be pulled")]
     NoImage,
+    #[error("the image was not scanned: scan it with `shoal scan run`")]
+    NotScanned,
     #[error("the repository {name} {}", repository_obstacle(*.refusal))]
     Repository { name: RepositoryName, refusal: RepositoryRefusal },
     #[error("{}", document_message(*.refusal, .noun))]

@@ -14,7 +14,8 @@ use crate::challenge::{Challenge, LoginMethod, token_scopes};
 use crate::client::Client;
 use crate::login::Login;
 use crate::remote::{
-    RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, check_status, scope, with_authorization,
+    Denial, RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, check_status, scope,
+    with_authorization,
 };
 use crate::response::HttpResponse;
 
@@ -26,13 +27,6 @@ const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_LIFETIME: Duration = Duration::from_secs(3600);
 /// Maximum number of cached tokens.
 const MAX_TOKENS: usize = 10_000;
-/// Reason why a password is not sent to a token server on an unknown host.
-pub(crate) const OTHER_TOKEN_SERVER: &str =
-    "its token server has another host name: name that host with `shoal credential set ... --realm HOST`";
-/// Reason why no request is sent to a token server without TLS.
-const INSECURE_TOKEN_SERVER: &str =
-    "the URL of its token server does not begin with https://: correct it in the settings of that registry";
-const TOKEN_REFUSED: &str = "its token server does not accept requests for a token";
 pub(crate) const CATALOG_SCOPE: &str = "registry:catalog:*";
 /// Registries whose token server has another host name.
 const TOKEN_SERVERS: [(&str, &str); 2] =
@@ -107,10 +101,13 @@ impl RegistryClient {
     ) -> Result<String, RemoteError> {
         // After a redirect, the 401 comes from another host, which must not receive the credentials.
         if refusal.url().origin() != self.base.origin() {
-            return Err(RemoteError::Denied("it redirects to another host that requests a login"));
+            return Err(RemoteError::Denied(Denial::Other(
+                "it redirects to another host that requests a login",
+            )));
         }
         let challenge = Challenge::parse(&refusal.joined_header(header::WWW_AUTHENTICATE));
-        let challenge = challenge.ok_or(RemoteError::Denied("it does not support a known login method"))?;
+        let challenge = challenge
+            .ok_or(RemoteError::Denied(Denial::Other("it does not support a known login method")))?;
         *self.login_method.lock() = LoginMethod::Known(challenge.clone());
         self.answer(challenge, scope).await
     }
@@ -119,14 +116,16 @@ impl RegistryClient {
     async fn answer(&self, challenge: Challenge, scope: Option<&str>) -> Result<String, RemoteError> {
         let basic = self.basic_authorization().await?;
         let (authorization, lifetime) = match challenge {
-            Challenge::Basic => basic.ok_or(RemoteError::Denied("it requests a user name and password"))?,
+            Challenge::Basic => {
+                basic.ok_or(RemoteError::Denied(Denial::Other("it requests a user name and password")))?
+            }
             Challenge::Bearer { realm, service, scope: challenged } => {
                 let basic = basic.map(|(authorization, _)| authorization);
                 // The challenge for `/v2/` can have a mere example as its scope.
                 let scopes = token_scopes(scope, scope.and(challenged.as_deref()));
                 match self.token(&realm, service.as_deref(), &scopes, basic.clone()).await {
                     // Quay knows no such scope, and lists the user's repositories for a token without any.
-                    Err(RemoteError::Denied(TOKEN_REFUSED)) if scope == Some(CATALOG_SCOPE) => {
+                    Err(RemoteError::Denied(Denial::TokenRefused)) if scope == Some(CATALOG_SCOPE) => {
                         self.token(&realm, service.as_deref(), &[], basic).await?
                     }
                     token => token?,
@@ -179,11 +178,11 @@ impl RegistryClient {
             .map_err(|_| RemoteError::InvalidResponse("the address of its token server is no valid URL"))?;
         if !self.is_token_server(&url) {
             if url.scheme() != "https" {
-                return Err(RemoteError::Denied(INSECURE_TOKEN_SERVER));
+                return Err(RemoteError::Denied(Denial::InsecureTokenServer));
             }
             // Without a password, another host learns nothing but the name of the image.
             if basic.is_some() {
-                return Err(RemoteError::Denied(OTHER_TOKEN_SERVER));
+                return Err(RemoteError::Denied(Denial::OtherTokenServer));
             }
         }
         let scope_parameters = scopes.iter().map(|scope| ("scope", scope.as_str()));
@@ -233,7 +232,7 @@ fn token_error(error: RemoteError, is_anonymous_pull: bool) -> RemoteError {
     match error {
         // GitHub's registry, for example, denies an anonymous token both for private and for missing repositories.
         RemoteError::Denied(_) | RemoteError::Forbidden(_) if is_anonymous_pull => RemoteError::NotFound,
-        RemoteError::NotFound | RemoteError::Refused(..) => RemoteError::Denied(TOKEN_REFUSED),
+        RemoteError::NotFound | RemoteError::Refused(..) => RemoteError::Denied(Denial::TokenRefused),
         error => error,
     }
 }
@@ -282,10 +281,10 @@ mod tests {
         let registry = "https://registry.example".parse().expect("a URL");
         let registry = RegistryClient::new(client, registry, None);
         for (realm, login, reason) in [
-            ("http://registry.example/token", Some("Basic x"), INSECURE_TOKEN_SERVER),
-            ("http://registry.example/token", None, INSECURE_TOKEN_SERVER),
-            ("http://login.example/token", Some("Basic x"), INSECURE_TOKEN_SERVER),
-            ("https://login.example/token", Some("Basic x"), OTHER_TOKEN_SERVER),
+            ("http://registry.example/token", Some("Basic x"), Denial::InsecureTokenServer),
+            ("http://registry.example/token", None, Denial::InsecureTokenServer),
+            ("http://login.example/token", Some("Basic x"), Denial::InsecureTokenServer),
+            ("https://login.example/token", Some("Basic x"), Denial::OtherTokenServer),
         ] {
             let refused = registry.token(realm, None, &[], login.map(str::to_owned)).await;
             assert!(
@@ -320,7 +319,10 @@ mod tests {
             let limited = token_error(RemoteError::RateLimited(None), is_anonymous_pull);
             assert!(matches!(limited, RemoteError::RateLimited(None)), "{limited}");
         }
-        assert!(matches!(token_error(RemoteError::Denied("x"), false), RemoteError::Denied("x")));
-        assert!(matches!(token_error(RemoteError::Denied("x"), true), RemoteError::NotFound));
+        assert!(matches!(
+            token_error(RemoteError::Denied(Denial::Other("x")), false),
+            RemoteError::Denied(Denial::Other("x"))
+        ));
+        assert!(matches!(token_error(RemoteError::Denied(Denial::Other("x")), true), RemoteError::NotFound));
     }
 }

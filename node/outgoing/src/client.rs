@@ -23,7 +23,7 @@ use crate::networks::AllowedNetworks;
 use crate::pace::{Delays, Pause};
 use crate::pacer::{JOB_PATIENCE, Pacer, Pacers};
 use crate::proxies::Proxies;
-use crate::resolver::{PRIVATE_NETWORK, Resolver, allowed_addresses};
+use crate::resolver::{Resolver, allowed_addresses};
 use crate::response::HttpResponse;
 use crate::tag_locks::TagLocks;
 
@@ -322,7 +322,7 @@ impl Client {
             }
             None => false,
         };
-        if is_private { Err(forbidden_url(url, PRIVATE_NETWORK)) } else { Ok(()) }
+        if is_private { Err(OutgoingError::PrivateNetwork(host.to_owned())) } else { Ok(()) }
     }
 }
 

@@ -17,9 +17,7 @@ use crate::bucket::{aws_role, role_failure};
 use crate::client::Client;
 use crate::login::{Login, MACHINE_ROLE_USER, SESSION_SEPARATOR, temporary_secret};
 use crate::reason::ServerReason;
-use crate::remote::{
-    EXPIRED_ACCESS_KEY, RESPONSE_TIMEOUT, RegistryClient, RemoteError, WRONG_ACCESS_KEY, check_status,
-};
+use crate::remote::{Denial, RESPONSE_TIMEOUT, RegistryClient, RemoteError, check_status};
 
 /// User name that belongs to a password of Amazon ECR.
 const PASSWORD_USER: &str = "AWS";
@@ -82,8 +80,9 @@ impl RegistryClient {
 
     async fn login_of_role(&self) -> Result<Login, RemoteError> {
         let region = self.ecr_region.clone().or_else(|| Some(ecr_endpoint(self.base.host_str()?)?.0));
-        let region = region
-            .ok_or(RemoteError::Denied("only Amazon ECR takes the access key of the machine's role"))?;
+        let region = region.ok_or(RemoteError::Denied(Denial::WithRemedy(
+            "only Amazon ECR takes the access key of the machine's role",
+        )))?;
         let role = {
             let mut known = self.machine_role.lock();
             *known = known.take().or_else(|| aws_role(&self.client, region.as_str()));
@@ -114,8 +113,11 @@ impl EcrAccessKey {
         let Some((region, endpoint)) = found.filter(|_| login.user != PASSWORD_USER) else {
             return Ok(None);
         };
-        let invalid =
-            |_| RemoteError::Denied("Amazon ECR needs the id of an access key as user name, and its secret");
+        let invalid = |_| {
+            RemoteError::Denied(Denial::WithRemedy(
+                "Amazon ECR needs the id of an access key as user name, and its secret",
+            ))
+        };
         let (secret, token) = login.password.split_once(SESSION_SEPARATOR).unwrap_or((&login.password, ""));
         let signer = Signer {
             key_id: login.user.parse().map_err(invalid)?,
@@ -131,9 +133,9 @@ impl EcrAccessKey {
     /// Requests a password. Returns the value of `Authorization` with it, and its remaining lifetime.
     pub(crate) async fn authorization(&self, client: &Client) -> Result<(String, Duration), RemoteError> {
         let response = match self.call(client, "GetAuthorizationToken", &json!({})).await {
-            Err(expired @ RemoteError::Denied(EXPIRED_ACCESS_KEY)) => return Err(expired),
+            Err(expired @ RemoteError::Denied(Denial::ExpiredAccessKey)) => return Err(expired),
             Err(RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::NotFound) => {
-                return Err(RemoteError::Denied(WRONG_ACCESS_KEY));
+                return Err(RemoteError::Denied(Denial::WrongAccessKey));
             }
             response => response?,
         };
@@ -168,12 +170,12 @@ impl EcrAccessKey {
         Err(match output["__type"].as_str().unwrap_or_default() {
             kind if kind.ends_with("ThrottlingException") => RemoteError::RateLimited(None),
             kind if kind.ends_with("NotFoundException") => RemoteError::NotFound,
-            kind if kind.contains("ExpiredToken") => RemoteError::Denied(EXPIRED_ACCESS_KEY),
+            kind if kind.contains("ExpiredToken") => RemoteError::Denied(Denial::ExpiredAccessKey),
             // The message names the action and the resource. That for a wrong signature would quote the session token.
             kind if kind.ends_with("AccessDeniedException") && !reason.is_empty() => {
                 RemoteError::Forbidden(reason)
             }
-            _ => RemoteError::Denied(MISSING_PERMISSION),
+            _ => RemoteError::Denied(Denial::WithRemedy(MISSING_PERMISSION)),
         })
     }
 
@@ -186,8 +188,8 @@ impl EcrAccessKey {
         let request = Request { method: "POST", path: "/", query: "", headers: &bytes };
         let body = Digest::of(Algorithm::Sha256, input.as_bytes());
         let signature = self.signer.sign(&request, &body, SystemTime::now().into());
-        let signature =
-            signature.map_err(|_| RemoteError::Denied("the request for a token cannot be signed"))?;
+        let signature = signature
+            .map_err(|_| RemoteError::Denied(Denial::Other("the request for a token cannot be signed")))?;
         let all = signed.into_iter().map(|(name, value)| (name, value.to_owned())).chain(signature);
         let mut headers = HeaderMap::new();
         for (name, value) in all {
@@ -344,10 +346,13 @@ mod tests {
     #[tokio::test]
     async fn a_refused_access_key_is_a_wrong_login() {
         let refusal = respond("400 Bad Request", r#"{"__type":"UnrecognizedClientException"}"#);
-        assert!(matches!(request(PRIVATE, refusal).await.0, Err(RemoteError::Denied(WRONG_ACCESS_KEY))));
+        assert!(matches!(
+            request(PRIVATE, refusal).await.0,
+            Err(RemoteError::Denied(Denial::WrongAccessKey))
+        ));
         let expired =
             request(PRIVATE, respond("400 Bad Request", r#"{"__type":"ExpiredTokenException"}"#)).await.0;
-        assert!(matches!(expired, Err(RemoteError::Denied(EXPIRED_ACCESS_KEY))), "{expired:?}");
+        assert!(matches!(expired, Err(RemoteError::Denied(Denial::ExpiredAccessKey))), "{expired:?}");
         for invalid in ["{}", r#"{"authorizationData":[]}"#] {
             let issued = request(PRIVATE, respond("200 OK", invalid)).await.0;
             assert!(matches!(issued, Err(RemoteError::InvalidResponse(_))), "{invalid}");

@@ -5,6 +5,7 @@ use std::error::Error;
 use crate::fault::Fault;
 use crate::pace::Pause;
 use crate::proxies::ProxyError;
+use crate::resolver::PrivateHost;
 
 /// Maximum number of redirects that one request follows.
 pub(crate) const MAX_REDIRECTS: usize = 5;
@@ -17,7 +18,9 @@ pub trait ServerError: Error + From<OutgoingError> {
 /// Reason why a request failed or its response is incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum OutgoingError {
-    /// Address in a private network, scheme other than HTTP's, or redirect from HTTPS to HTTP.
+    #[error("cannot connect to {0}: {reason}", reason = PrivateHost)]
+    PrivateNetwork(String),
+    /// Scheme other than HTTP's, or redirect from HTTPS to HTTP.
     #[error("cannot connect to {0}: {1}")]
     Forbidden(String, &'static str),
     #[error("the connection to the server failed")]
@@ -55,7 +58,11 @@ impl ServerError for OutgoingError {
             Self::TooLarge(_) => Fault::Unusable,
             Self::InvalidProxy(_) | Self::NoCertificate => Fault::Local,
             Self::TooManyRedirects => Fault::Failed,
-            Self::Forbidden(..) | Self::Unreachable(_) | Self::ProxyFailed(_) | Self::TooSlow => Fault::Down,
+            Self::PrivateNetwork(_)
+            | Self::Forbidden(..)
+            | Self::Unreachable(_)
+            | Self::ProxyFailed(_)
+            | Self::TooSlow => Fault::Down,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
 
 use crate::error::OutgoingError;
-use crate::resolver::{PRIVATE_NETWORK, PrivateHost, UnknownHost};
+use crate::resolver::{PrivateHost, UnknownHost};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionFailure {
@@ -28,7 +28,7 @@ pub enum ConnectionFailure {
 impl OutgoingError {
     pub fn connection_failure(&self) -> ConnectionFailure {
         match self {
-            Self::Forbidden(_, reason) if *reason == PRIVATE_NETWORK => ConnectionFailure::PrivateNetwork,
+            Self::PrivateNetwork(_) => ConnectionFailure::PrivateNetwork,
             Self::Unreachable(error) if error.is_timeout() => ConnectionFailure::TimedOut,
             Self::Unreachable(error) => find_cause(error),
             Self::ProxyFailed(error) => match find_cause(error) {

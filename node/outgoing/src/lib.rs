@@ -52,6 +52,6 @@ pub use pacer::{JOB_PATIENCE, Pacer};
 pub use proxies::ProxyError;
 pub use push::{BandwidthLimit, LayerSource};
 pub use reason::ServerReason;
-pub use remote::{RegistryClient, RemoteError, RemoteManifest, SCHEMA_1};
+pub use remote::{Denial, RegistryClient, RemoteError, RemoteManifest};
 pub use reqwest::{Method, StatusCode, Url, header};
 pub use response::HttpResponse;

@@ -32,17 +32,31 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const ACCEPT: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json";
 
-/// Reason of [`RemoteError::Denied`] for a wrong user name or password.
-pub(crate) const WRONG_LOGIN: &str = "it does not accept the user name or password";
-/// Reason of [`RemoteError::Denied`] for a wrong access key of Amazon ECR.
-pub(crate) const WRONG_ACCESS_KEY: &str =
-    "Amazon ECR does not accept the access key, or it lacks ecr:GetAuthorizationToken";
-/// Reason of [`RemoteError::Denied`] for temporary credentials of Amazon ECR whose time is over.
-pub(crate) const EXPIRED_ACCESS_KEY: &str =
-    "the temporary access key for Amazon ECR has expired: give a new one";
-/// Reason of [`RemoteError::InvalidResponse`] for a manifest in Docker's first format.
-pub const SCHEMA_1: &str =
-    "the manifest has Docker's obsolete schema 1: pull the image with an old docker, and push it again";
+/// Reason why a login at a registry fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Denial {
+    #[error("it does not accept the user name or password")]
+    WrongLogin,
+    #[error("Amazon ECR does not accept the access key, or it lacks ecr:GetAuthorizationToken")]
+    WrongAccessKey,
+    #[error("the temporary access key for Amazon ECR has expired: give a new one")]
+    ExpiredAccessKey,
+    #[error(
+        "its token server has another host name: name that host with `shoal credential set ... --realm HOST`"
+    )]
+    OtherTokenServer,
+    #[error(
+        "the URL of its token server does not begin with https://: correct it in the settings of that registry"
+    )]
+    InsecureTokenServer,
+    #[error("its token server does not accept requests for a token")]
+    TokenRefused,
+    /// The text says what to change.
+    #[error("{0}")]
+    WithRemedy(&'static str),
+    #[error("{0}")]
+    Other(&'static str),
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
@@ -50,7 +64,7 @@ pub enum RemoteError {
     #[error("the registry has no such manifest or blob, or requires a login for it")]
     NotFound,
     #[error("the registry denies access: {0}")]
-    Denied(&'static str),
+    Denied(Denial),
     /// Status 403, or its equivalent in ECR's API.
     #[error("the registry denies access{default}{0}", default = if .0.is_empty() { ": these credentials are not sufficient" } else { "" })]
     Forbidden(ServerReason),
@@ -81,6 +95,10 @@ pub enum RemoteError {
     /// Response that contradicts the protocol or a digest.
     #[error("invalid response from the registry: {0}")]
     InvalidResponse(&'static str),
+    #[error(
+        "the manifest has Docker's obsolete schema 1: pull the image with an old docker, and push it again"
+    )]
+    Schema1,
     /// The source of an import has recognized the importing cluster as itself.
     #[error(
         "the source's name leads to this cluster: set the import again with --address and the source's IP address"
@@ -99,15 +117,14 @@ impl ServerError for RemoteError {
         match self {
             Self::NotFound => Fault::Missing,
             Self::Inaccessible(_) => Fault::Hidden,
-            Self::Denied(WRONG_LOGIN | WRONG_ACCESS_KEY | EXPIRED_ACCESS_KEY) | Self::NoRole(_) => {
-                Fault::LoginRefused
-            }
+            Self::Denied(Denial::WrongLogin | Denial::WrongAccessKey | Denial::ExpiredAccessKey)
+            | Self::NoRole(_) => Fault::LoginRefused,
             Self::Denied(_) | Self::Forbidden(_) => Fault::Forbidden,
             Self::Refused(status, _) => match Fault::of_status(*status, None) {
                 Fault::BadRequest => Fault::BadRequest,
                 _ => Fault::Refused,
             },
-            Self::InvalidResponse(_) => Fault::Unusable,
+            Self::InvalidResponse(_) | Self::Schema1 => Fault::Unusable,
             Self::RateLimited(after) => Fault::SlowDown(*after),
             Self::Busy(after) => Fault::SlowDown(Some(*after)),
             Self::Outgoing(OutgoingError::Paused(pause)) => pause.fault,
@@ -246,7 +263,7 @@ impl RegistryClient {
         let response = check_status(response).await?;
         let media_type = response.header(header::CONTENT_TYPE).map(str::to_owned);
         if media_type.as_deref().is_some_and(is_schema_1) {
-            return Err(RemoteError::InvalidResponse(SCHEMA_1));
+            return Err(RemoteError::Schema1);
         }
         let stated = content_digest(&response);
         let content = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
@@ -419,7 +436,7 @@ pub(crate) async fn check_status(response: HttpResponse) -> Result<HttpResponse,
     Err(match fault {
         _ if status == StatusCode::LOOP_DETECTED => RemoteError::OwnCluster,
         Fault::Missing => RemoteError::NotFound,
-        Fault::LoginRefused => RemoteError::Denied(WRONG_LOGIN),
+        Fault::LoginRefused => RemoteError::Denied(Denial::WrongLogin),
         Fault::Forbidden => RemoteError::Forbidden(ServerReason::read(response).await),
         Fault::SlowDown(Some(after)) if status.is_server_error() => RemoteError::Busy(after),
         Fault::SlowDown(after) => RemoteError::RateLimited(after),

@@ -8,9 +8,6 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use crate::networks::AllowedNetworks;
 use crate::proxies::Proxies;
 
-pub(crate) const PRIVATE_NETWORK: &str =
-    "its address is in a private network that --outgoing-networks does not list";
-
 /// Error of a host name without an address. [`crate::ConnectionFailure`] recognizes this type.
 #[derive(Debug, thiserror::Error)]
 #[error("the host name cannot be resolved")]
@@ -18,7 +15,7 @@ pub(crate) struct UnknownHost(#[source] pub(crate) io::Error);
 
 /// Error of a host name without an allowed address. [`crate::ConnectionFailure`] recognizes this type.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", PRIVATE_NETWORK)]
+#[error("its address is in a private network that --outgoing-networks does not list")]
 pub(crate) struct PrivateHost;
 
 /// DNS resolver that returns only allowed addresses, and all addresses of proxies. The client connects to exactly

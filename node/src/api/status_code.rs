@@ -12,6 +12,7 @@ pub(super) fn status_code(error: &Error) -> StatusCode {
         | Error::NotFoundWithHint(_)
         | Error::NoRepository
         | Error::NoImage
+        | Error::NotScanned
         | Error::Document { refusal: DocumentRefusal::NotFound, .. } => StatusCode::NOT_FOUND,
         Error::Invalid(_)
         | Error::InvalidMember { .. }

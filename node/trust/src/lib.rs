@@ -73,7 +73,7 @@ impl ServerCertVerifier for Verifier {
             let refusal = match refusal {
                 // Libraries complain that a self-signed certificate is an authority, which is not what has to change.
                 Error::InvalidCertificate(CertificateError::Other(cause))
-                    if cause.to_string().contains("CaUsedAsEndEntity") =>
+                    if cause.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
                 {
                     CertificateError::UnknownIssuer.into()
                 }

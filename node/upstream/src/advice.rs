@@ -1,6 +1,6 @@
 //! Explains errors of an upstream registry, with a remedy for the operator.
 
-use outgoing::{ConnectionFailure, Fault, OutgoingError, Pause, RemoteError};
+use outgoing::{ConnectionFailure, Denial, Fault, OutgoingError, Pause, RemoteError};
 use runtime::telemetry::log::error_chain;
 use store::credential::CredentialError;
 use store::outbound::OutboundError;
@@ -32,10 +32,12 @@ fn remote_advice(host: &str, error: &RemoteError, has_login: bool) -> String {
                 "{host} does not have this image, or wants a login: give one with --upstream-user{reason}"
             )
         }
-        RemoteError::Denied(reason) if reason.contains("access key") || reason.contains("--repository") => {
-            (*reason).to_owned()
-        }
-        RemoteError::Denied(reason) if reason.contains("token server") => {
+        RemoteError::Denied(
+            reason @ (Denial::WrongAccessKey | Denial::ExpiredAccessKey | Denial::WithRemedy(_)),
+        ) => reason.to_string(),
+        RemoteError::Denied(
+            reason @ (Denial::OtherTokenServer | Denial::InsecureTokenServer | Denial::TokenRefused),
+        ) => {
             format!("{host} issues no token: {reason}")
         }
         RemoteError::Denied(_) if has_login => {
@@ -97,10 +99,11 @@ mod tests {
         let say = |source, has_login| {
             advice(&UpstreamError::Remote { host: "hub.example".to_owned(), source }, has_login)
         };
-        assert!(say(RemoteError::Denied("no"), false).contains("--upstream-user"));
-        assert!(say(RemoteError::Denied("no"), true).contains("refuses the user name or password"));
-        let other_host = RemoteError::Denied("its token server has another host name: use --realm");
-        assert!(say(other_host, true).ends_with("use --realm"));
+        assert!(say(RemoteError::Denied(Denial::WrongLogin), false).contains("--upstream-user"));
+        assert!(
+            say(RemoteError::Denied(Denial::WrongLogin), true).contains("refuses the user name or password")
+        );
+        assert!(say(RemoteError::Denied(Denial::OtherTokenServer), true).contains("--realm HOST"));
         assert!(
             say(RemoteError::Inaccessible(Default::default()), true).contains("its user may not pull it")
         );

@@ -12,6 +12,7 @@ use proto::admin::lifecycle::LifecyclePlan;
 use proto::admin::lifecycle::PlannedImages;
 use proto::admin::lifecycle_policy::LifecyclePolicyInfo;
 use serde_json::Value;
+use ureq::http::StatusCode;
 
 use self::plan::with_others;
 use super::registry_args::{RegistryArgs, RepositoryArgs};
@@ -167,7 +168,7 @@ fn show(repositories: &RepositoriesArgs) -> Result<String, ClientError> {
         match client.get(&policy_path(args, &repository)) {
             Ok(policy) => policies.push(policy),
             // Callers also see the repositories that they may only pull.
-            Err(ClientError::Refused { message }) if message.contains("ecr:GetLifecyclePolicy") => {
+            Err(error) if error.has_status(StatusCode::FORBIDDEN) => {
                 warn(&format!("{repository} is left out: you may not read its policy"));
             }
             Err(error) => return Err(error),

@@ -7,6 +7,7 @@ mod container_clients;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use proto::error_cause::ErrorCause;
 use serde::Serialize;
 use ureq::http::StatusCode;
 
@@ -205,13 +206,13 @@ fn describe(LoggedIn { url, user, file, expires_ms, programs, .. }: &LoggedIn) -
 /// Checks that the server accepts the password.
 fn check(connection: &Connection) -> Result<(), ClientError> {
     let client = Client::connect(connection)?;
-    let response = client.test_login()?;
-    let challenge = response.headers().get("www-authenticate").and_then(|value| value.to_str().ok());
+    let mut response = client.test_login()?;
+    let cause = response.body_mut().read_to_vec().ok().and_then(|body| ErrorCause::of_response(&body));
     match response.status() {
         StatusCode::OK => Ok(()),
-        StatusCode::UNAUTHORIZED if challenge.is_some_and(|text| text.contains("user is disabled")) => Err(
-            ClientError::refused(format!("the user {} is disabled: ask an administrator", connection.user)),
-        ),
+        StatusCode::UNAUTHORIZED if cause == Some(ErrorCause::UserDisabled) => Err(ClientError::refused(
+            format!("the user {} is disabled: ask an administrator", connection.user),
+        )),
         StatusCode::UNAUTHORIZED => Err(ClientError::refused(format!(
             "{} does not know the user {}, or the password is wrong",
             client.url(),

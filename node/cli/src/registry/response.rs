@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use proto::error_cause::ErrorCause;
 use proto::image_manifests::STORED_ONLY_HEADER;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -169,9 +170,11 @@ impl Registry {
         let problem = serde_json::from_slice::<Problem>(&body).ok();
         match problem.and_then(|problem| problem.errors.into_iter().next()) {
             _ if status == StatusCode::UNAUTHORIZED => ClientError::refused("user or password is wrong"),
-            Some(Entry { code, message }) => {
-                ClientError::refused(if message.is_empty() { code } else { message })
-            }
+            Some(Entry { code, message }) => ClientError::Refused {
+                message: if message.is_empty() { code } else { message },
+                status: Some(status),
+                cause: ErrorCause::of_response(&body),
+            },
             None => self.client.unexpected_response(format!("HTTP {status}")),
         }
     }

@@ -62,7 +62,7 @@ impl<T: Setting> Edit<'_, T> {
 
     /// Parses patched settings. Errors name the fields.
     pub(crate) fn parse<S: DeserializeOwned>(&self, settings: Value) -> Result<S> {
-        patch::parse(T::FIELDS, settings)
+        patch::parse(T::FIELDS, &self.compared, &settings)
     }
 
     /// Replaces the document. Members that only a newer release knows are kept.

@@ -121,9 +121,11 @@ fn an_update_that_would_be_ignored_or_is_incomplete_is_refused() {
         (json!({"unset": ["rate"], "changes": {"rate": 1}}), "both given and unset"),
         (json!({"unset": ["target"]}), "target cannot be unset"),
     ] {
-        let patched =
-            patch::apply(Export::FIELDS, json!({"url": "u"}), &serde_json::from_value(update).unwrap());
-        let error = patched.and_then(|patched| patch::parse::<Export>(Export::FIELDS, patched)).unwrap_err();
+        let before = json!({"url": "u"});
+        let patched = patch::apply(Export::FIELDS, before.clone(), &serde_json::from_value(update).unwrap());
+        let error = patched
+            .and_then(|patched| patch::parse::<Export>(Export::FIELDS, &before, &patched))
+            .unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
 }

@@ -54,15 +54,17 @@ fn merge(fields: Fields, path: &str, target: &mut Value, patch: &Map<String, Val
     Ok(())
 }
 
-/// Parses the result of [`apply`].
-pub(super) fn parse<T: DeserializeOwned>(fields: Fields, setting: Value) -> Result<T> {
-    serde_json::from_value(setting).map_err(|error| {
-        let message = error.to_string();
-        let missing =
-            message.strip_prefix("missing field `").map(|name| format!("/{}", name.trim_end_matches('`')));
-        match missing.and_then(|path| all(fields).find(|field| field.path == path)) {
+/// Parses what [`apply`] has made of the setting `before`.
+pub(super) fn parse<T: DeserializeOwned>(fields: Fields, before: &Value, setting: &Value) -> Result<T> {
+    let with_former_value = |path: &str| {
+        let (mut restored, (parent, member)) = (setting.clone(), path.rsplit_once('/')?);
+        restored.pointer_mut(parent)?.as_object_mut()?.entry(member).or_insert(before.pointer(path)?.clone());
+        T::deserialize(restored).ok()
+    };
+    T::deserialize(setting).map_err(|error| {
+        match all(fields).find(|field| with_former_value(field.path).is_some()) {
             Some(field) => Error::Invalid(format!("{} cannot be unset: give it another value", field.name)),
-            None => Error::Invalid(format!("changes: {message}")),
+            None => Error::Invalid(format!("changes: {error}")),
         }
     })
 }

@@ -90,7 +90,7 @@ impl ImportError {
             _ => return Impact::Lasting,
         };
         match &**error {
-            UpstreamError::Remote { source: RemoteError::InvalidResponse(outgoing::SCHEMA_1), .. }
+            UpstreamError::Remote { source: RemoteError::Schema1, .. }
             | UpstreamError::Refused(
                 ManifestRefusal::TagImmutable(_)
                 | ManifestRefusal::SizeMismatch(_)

@@ -84,7 +84,7 @@ async fn measure(
     while let Some((read, image)) = images.next().await {
         match read {
             Ok(_) if image.is_schema_1 => {
-                refused.push(Remark::new(repository.item(&image), outgoing::SCHEMA_1))
+                refused.push(Remark::new(repository.item(&image), outgoing::RemoteError::Schema1))
             }
             Ok(None) => unmeasured += 1,
             Ok(Some(blobs)) if image.size.is_none() && blobs.values().any(|size| *size > layer_limit) => {

@@ -39,8 +39,6 @@ use proto::ecr::OperationName as Ecr;
 use updates::updates;
 
 const PAGE_SIZE: usize = 500;
-/// Error text for an image without a scan.
-pub const NOT_SCANNED: &str = "the image was not scanned: scan it with `shoal scan run`";
 
 /// Parses the parameter `after`: the last image of the previous page, as `repository@digest`.
 pub(crate) fn parse_position(text: Option<&str>) -> Result<Option<(RepositoryId, Digest)>> {
@@ -146,7 +144,7 @@ fn requested_scans(
         let scan = scan_info(reader, repository, digest, scan.as_ref())?;
         scans.push(PlatformScan { platform: platform.clone(), scan });
     }
-    if is_requested { Ok(scans) } else { Err(Error::NotFound(NOT_SCANNED)) }
+    if is_requested { Ok(scans) } else { Err(Error::NotScanned) }
 }
 
 /// Returns the scan that is the furthest from completion. If all are complete, returns the one with the most severe

@@ -189,7 +189,7 @@ impl ServerError for FailureCause {
     fn fault(&self) -> Fault {
         use ConnectionFailure::{Certificate, NoTls, PrivateNetwork};
         match self {
-            Self::Connection(OutgoingError::Forbidden(..)) => Fault::Local,
+            Self::Connection(OutgoingError::PrivateNetwork(_) | OutgoingError::Forbidden(..)) => Fault::Local,
             Self::Connection(error)
                 if matches!(error.connection_failure(), Certificate | NoTls | PrivateNetwork) =>
             {

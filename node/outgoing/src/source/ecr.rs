@@ -14,9 +14,12 @@ use serde_json::{Value, json};
 use super::{SourceClient, SourceImage, append};
 use crate::ecr_token::ecr_endpoint;
 use crate::pages::{ENDLESS, MAX_PAGES};
-use crate::remote::{RemoteError, is_schema_1};
+use crate::remote::{Denial, RemoteError, is_schema_1};
 
 const PAGE_SIZE: u32 = 1000;
+const NO_ACCESS_KEY: RemoteError = RemoteError::Denied(Denial::WithRemedy(
+    "its API needs an access key: give the key's id as --upstream-user, and its secret as the password",
+));
 
 #[derive(Clone, Debug, Deserialize)]
 pub struct Repository {
@@ -58,9 +61,7 @@ impl SourceClient {
 
     async fn ecr_call(&self, operation: &str, mut input: Value) -> Result<Value, RemoteError> {
         let registry = &self.registry;
-        let key = registry.ecr_access_key().await?.ok_or(RemoteError::Denied(
-            "its API needs an access key: give the key's id as --upstream-user, and its secret as the password",
-        ))?;
+        let key = registry.ecr_access_key().await?.ok_or(NO_ACCESS_KEY)?;
         // The key may belong to another account.
         if let Some(account) = self.ecr_account() {
             input["registryId"] = account.into();

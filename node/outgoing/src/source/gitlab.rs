@@ -6,8 +6,7 @@ use reqwest::Url;
 use serde::Deserialize;
 
 use super::{PartialList, SourceClient, encoded, namespaces};
-use crate::authorization::OTHER_TOKEN_SERVER;
-use crate::remote::RemoteError;
+use crate::remote::{Denial, RemoteError};
 
 /// End of the URL of GitLab's token server. The API is below the same URL.
 pub(super) const TOKEN_PATH: &str = "/jwt/auth";
@@ -46,7 +45,7 @@ impl SourceClient {
     pub(super) fn gitlab_api(&self, realm: &str) -> Result<Url, RemoteError> {
         let url = format!("{}/", realm.trim_end_matches(TOKEN_PATH)).parse().ok();
         let is_allowed = |url: &Url| self.registry.login.is_none() || self.registry.is_token_server(url);
-        url.filter(is_allowed).ok_or(RemoteError::Denied(OTHER_TOKEN_SERVER))
+        url.filter(is_allowed).ok_or(RemoteError::Denied(Denial::OtherTokenServer))
     }
 
     /// Returns the projects of the groups and users that `patterns` name, or else those of which the login is a member.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{PartialList, SourceClient, SourceImage, encoded, last_pull, namespaces};
 use crate::error::ServerError as _;
 use crate::fault::Fault;
-use crate::remote::{RemoteError, is_schema_1};
+use crate::remote::{Denial, RemoteError, is_schema_1};
 
 /// `service` in the challenge of Harbor's registry.
 pub(super) const SERVICE: &str = "harbor-registry";
@@ -20,8 +20,8 @@ const API: &str = "/api/v2.0";
 /// The largest page that Harbor sends.
 const PAGE: &str = "page_size=100";
 const ONLY_PUBLIC: RemoteError =
-    RemoteError::Denied("its API does not take this login, and shows only public projects");
-const NO_PROJECT: RemoteError = RemoteError::Denied("it shows no such project to this login");
+    RemoteError::Denied(Denial::Other("its API does not take this login, and shows only public projects"));
+const NO_PROJECT: RemoteError = RemoteError::Denied(Denial::Other("it shows no such project to this login"));
 
 #[derive(Clone, Debug, Deserialize)]
 pub struct Project {

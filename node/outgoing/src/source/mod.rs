@@ -20,14 +20,14 @@ use serde::de::DeserializeOwned;
 use crate::authorization::CATALOG_SCOPE;
 use crate::challenge::Challenge;
 use crate::pages::{Pages, read_json};
-use crate::remote::{EXPIRED_ACCESS_KEY, RegistryAction, RegistryClient, RemoteError, with_authorization};
+use crate::remote::{Denial, RegistryAction, RegistryClient, RemoteError, with_authorization};
 
 /// Maximum number of repositories, or of other items in one list, at the source of an import.
 const MAX_ITEMS: usize = 200_000;
 const TOO_LONG: RemoteError = RemoteError::InvalidResponse("one of its lists has more than 200,000 items");
-const NO_CATALOG: RemoteError = RemoteError::Denied(
+const NO_CATALOG: RemoteError = RemoteError::Denied(Denial::WithRemedy(
     "it does not list its repositories: give a login that may list them, or name each with --repository",
-);
+));
 
 /// An image as its source lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl<T> PartialList<T> {
 /// can refuse a login that its registry takes.
 fn is_closed(error: &RemoteError) -> bool {
     use RemoteError::{Denied, Forbidden, Inaccessible, NotFound, Refused};
-    !matches!(error, Denied(EXPIRED_ACCESS_KEY))
+    !matches!(error, Denied(Denial::ExpiredAccessKey))
         && matches!(error, Denied(_) | Forbidden(_) | Inaccessible(_) | NotFound | Refused(..))
 }
 

@@ -62,7 +62,7 @@ pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> Result
     let result = match scans::findings(request.control(), &request.actor, scan_request(request, image)).await
     {
         Ok(result) => Some(result),
-        Err(Error::NotFound(scans::NOT_SCANNED)) => None,
+        Err(Error::NotScanned) => None,
         Err(error) => return Err(error),
     };
     let query = &request.query;
@@ -73,7 +73,7 @@ pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> Result
         start: query.get("after").parse().unwrap_or_default(),
     };
     if query.get("format") == "csv" {
-        return export(request, image, result.ok_or(Error::NotFound(scans::NOT_SCANNED))?, &filter).await;
+        return export(request, image, result.ok_or(Error::NotScanned)?, &filter).await;
     }
     let rights = rights(request, image)?;
     let frame = request.frame(Section::Repositories);
@@ -118,7 +118,7 @@ pub(super) async fn packages(request: &PageRequest, image: &ImageName) -> Result
     let packages = match packages_of(request, &format!("{}@{digest}", image.repository)).await {
         Ok(packages) => Ok(packages),
         // The image was not scanned, or cannot be.
-        Err(error @ (Error::NotFound(_) | Error::Conflict(_))) => Err(error.to_string()),
+        Err(error @ (Error::NotFound(_) | Error::NotScanned | Error::Conflict(_))) => Err(error.to_string()),
         Err(error) => return Err(error),
     };
     let (frame, start) =

@@ -78,7 +78,9 @@ pub(super) fn operation_failure(
             Failure::new(Exception::Validation, text)
         }
         Error::Invalid(text) | Error::Conflict(text) => Failure::new(Exception::InvalidParameter, text),
-        Error::NotFound(_) | Error::NotFoundWithHint(_) | Error::Unavailable(_) => Failure::server(),
+        Error::NotFound(_) | Error::NotFoundWithHint(_) | Error::NotScanned | Error::Unavailable(_) => {
+            Failure::server()
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
-use proto::upstream::{CACHED_IMAGES_ONLY, UNKNOWN_MIRROR_HOST};
+use proto::error_cause::ErrorCause;
+use proto::upstream::CACHED_IMAGES_ONLY;
 use serde::Serialize;
 use ureq::http::StatusCode;
 
@@ -236,7 +237,11 @@ fn probe(mirror: &Mirror, registry: &str) -> Result<Access, String> {
         status => return Err(format!("it answers {status}")),
     }
     Ok(match get(PROBE_PATH, registry)? {
-        (StatusCode::NOT_FOUND, text) if text.contains(UNKNOWN_MIRROR_HOST) => Access::NoCache,
+        (StatusCode::NOT_FOUND, text)
+            if ErrorCause::of_response(text.as_bytes()) == Some(ErrorCause::NoCache) =>
+        {
+            Access::NoCache
+        }
         (StatusCode::OK, text) if text.contains(CACHED_IMAGES_ONLY) => Access::CachedOnly,
         (StatusCode::UNAUTHORIZED, _) => Access::LoginNeeded,
         _ if get(PROBE_PATH, "no-such-registry.invalid")?.0 != StatusCode::NOT_FOUND => Access::NoHostNames,

@@ -9,6 +9,7 @@ use proto::admin::rules::{AppliedRules, DENYING_POLICY};
 use proto::role::Role;
 use proto::settings::{matches_wildcards, specificity};
 use serde_json::json;
+use ureq::http::StatusCode;
 
 use super::send_copy;
 use crate::client::Client;
@@ -64,7 +65,7 @@ fn refuse_exposure(client: &Client, request: &ImageCopyRequest) -> Result<(), Cl
         let path = with_query("repositories/rules", &json!({ "registry": registry, "name": name }));
         match client.get::<AppliedRules>(&path) {
             Ok(applied) => Ok(applied.rules.iter().any(|rule| rule.text == DENYING_POLICY)),
-            Err(ClientError::Refused { message }) if message.contains("no such repository") => Ok(false),
+            Err(error) if error.has_status(StatusCode::NOT_FOUND) => Ok(false),
             Err(error) => Err(error),
         }
     };
@@ -85,8 +86,7 @@ fn refuse_other_retention(client: &Client, request: &ImageCopyRequest) -> Result
         let path = with_query("lifecycle/policy", &json!({ "registry": registry, "repository": repository }));
         client.get::<LifecyclePolicyInfo>(&path).map(|info| info.policy)
     };
-    if !matches!(policy(to_registry, to), Err(ClientError::Refused { message }) if message.contains("no such repository"))
-    {
+    if !policy(to_registry, to).is_err_and(|error| error.has_status(StatusCode::NOT_FOUND)) {
         return Ok(());
     }
     let stored = client
@@ -120,7 +120,7 @@ fn refuse_taken_tags(
     let ImageCopyRequest { to, to_registry, .. } = request;
     let of_target = ImageListQuery { registry: to_registry.clone(), repository: to.clone(), ..query.clone() };
     let there = match images(client, of_target, usize::MAX) {
-        Err(ClientError::Refused { message }) if message.contains("no such repository") => return Ok(()),
+        Err(error) if error.has_status(StatusCode::NOT_FOUND) => return Ok(()),
         there => there?,
     };
     let taken: BTreeMap<&String, &String> = own_tags(&there).collect();

@@ -8,6 +8,7 @@ use cluster::{ReadError, StateReader};
 use cluster_core::access::{Action, Permission, Verb};
 use cluster_core::state;
 use member::authority::NoAuthority;
+use proto::error_cause::ErrorCause;
 use proto::name::{Reference, RepositoryName, Tag};
 
 use super::error::{Code, OciError, OciResult};
@@ -57,10 +58,12 @@ async fn decide(request: &OciRequest<'_>, operation: &Operation, is_counted: boo
             Err(error) => {
                 api.metrics.refused_logins.inc();
                 let refusal = challenge(request, operation, Some(("invalid_token", error.to_string())));
-                // Clients replace an expired token by themselves.
-                let is_expired =
-                    matches!(error, AuthError::NoLongerValid) && has_bearer_token(&parts.headers);
-                return Err(if is_expired { refusal.routine() } else { refusal });
+                return Err(match error {
+                    // Clients replace an expired token by themselves.
+                    AuthError::NoLongerValid if has_bearer_token(&parts.headers) => refusal.routine(),
+                    AuthError::Disabled => refusal.cause(ErrorCause::UserDisabled),
+                    _ => refusal,
+                });
             }
         };
     check_access(request, operation, &identity, is_counted).inspect_err(|_| record_user(&identity.name()))?;

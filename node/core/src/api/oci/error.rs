@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use axum::Extension;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use proto::error_cause::ErrorCause;
 use serde_json::{Value, json};
 
 use crate::api::observe::Refusal;
@@ -73,6 +74,7 @@ pub(super) struct OciError {
     status: StatusCode,
     code: Code,
     message: Cow<'static, str>,
+    cause: Option<ErrorCause>,
     /// The response has one error entry for each detail, or a single entry if there are none.
     details: Vec<Value>,
     headers: HeaderMap,
@@ -113,6 +115,7 @@ impl OciError {
             status: code.name_and_status().1,
             code,
             message: message.into(),
+            cause: None,
             details: Vec::new(),
             headers: HeaderMap::new(),
             is_routine: false,
@@ -122,6 +125,10 @@ impl OciError {
 
     pub(super) fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
+    }
+
+    pub(super) fn cause(self, cause: ErrorCause) -> Self {
+        Self { cause: Some(cause), ..self }
     }
 
     pub(super) fn details(self, details: Vec<Value>) -> Self {
@@ -187,6 +194,11 @@ impl OciError {
         Self::new(Code::ManifestUnknown, "no such manifest in this repository")
     }
 
+    /// 403 for content that was recalled.
+    pub(super) fn recalled(message: String) -> Self {
+        Self::new(Code::Denied, message).cause(ErrorCause::Recall)
+    }
+
     /// 507 for a full disk.
     pub(super) fn out_of_space() -> Self {
         Self::insufficient_storage("the registry is out of disk space")
@@ -204,11 +216,14 @@ impl IntoResponse for OciError {
     fn into_response(self) -> Response {
         let name = self.code.name_and_status().0;
         let with_detail = |detail: &Value| json!({"code": name, "message": self.message, "detail": detail});
-        let errors: Vec<Value> = if self.details.is_empty() {
+        let mut errors: Vec<Value> = if self.details.is_empty() {
             vec![json!({"code": name, "message": self.message})]
         } else {
             self.details.iter().map(with_detail).collect()
         };
+        if let Some(cause) = self.cause {
+            errors[0]["cause"] = json!(cause);
+        }
         let refusal = (!self.is_routine).then(|| Extension(self.refusal()));
         let content_type = [(header::CONTENT_TYPE, "application/json")];
         (self.status, refusal, self.headers, content_type, json!({ "errors": errors }).to_string())

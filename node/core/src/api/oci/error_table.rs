@@ -122,7 +122,8 @@ impl From<RegistryError> for OciError {
                 Self::new(Code::SizeInvalid, error.to_string()).status(StatusCode::PAYLOAD_TOO_LARGE)
             }
             RegistryError::NotCreated => Self::new(Code::NameUnknown, error.to_string()),
-            RegistryError::OverQuota(_) | RegistryError::Protected | RegistryError::Recalled(_) => {
+            RegistryError::Recalled(_) => Self::recalled(error.to_string()),
+            RegistryError::OverQuota(_) | RegistryError::Protected => {
                 Self::new(Code::Denied, error.to_string())
             }
             RegistryError::TooManyRequests(_) => {

@@ -10,6 +10,7 @@ use axum::response::Response;
 use cluster_core::access::{Permission, Resource};
 use gates::gate::GateDecision;
 use outgoing::{Fault, RemoteError};
+use proto::error_cause::ErrorCause;
 use proto::name::RepositoryName;
 use upstream::UpstreamError;
 
@@ -45,8 +46,10 @@ pub(super) fn convert(
             let permission = Permission::for_operation(action, Resource::Repository(repository));
             request.denied(&identity, &permission, "fetch the image, which is not cached yet")
         }
-        ImageError::Gate(decision) => OciError::new(Code::Denied, decision.to_string()),
-        ImageError::Recalled(recalled) => OciError::new(Code::Denied, recalled.to_string()),
+        ImageError::Gate(decision) => {
+            OciError::new(Code::Denied, decision.to_string()).cause(ErrorCause::Gate)
+        }
+        ImageError::Recalled(recalled) => OciError::recalled(recalled.to_string()),
         ImageError::Upstream { source, .. } => client_error(&source),
         ImageError::CutOff(_) => {
             OciError::unavailable("this site cannot reach the node that fetches the image")

@@ -270,9 +270,8 @@ fn refusal_error(name: &RepositoryName, refusal: ManifestRefusal) -> OciError {
                 None => error,
             }
         }
-        ManifestRefusal::OverQuota(_) | ManifestRefusal::Recalled(_) => {
-            OciError::new(Code::Denied, refusal.to_string())
-        }
+        ManifestRefusal::Recalled(_) => OciError::recalled(refusal.to_string()),
+        ManifestRefusal::OverQuota(_) => OciError::new(Code::Denied, refusal.to_string()),
         ManifestRefusal::SourceUnavailable(_) | ManifestRefusal::NeedsCluster => {
             OciError::unavailable(refusal.to_string())
         }

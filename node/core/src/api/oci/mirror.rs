@@ -12,8 +12,9 @@ use axum::http::header;
 use axum::response::Response;
 use cluster_core::access::{Action, Verb};
 use peer::LogThrottle;
+use proto::error_cause::ErrorCause;
 use proto::name::RepositoryName;
-use proto::upstream::{CACHED_IMAGES_ONLY, UNKNOWN_MIRROR_HOST};
+use proto::upstream::CACHED_IMAGES_ONLY;
 use tokio::time::Instant;
 use upstream::mirror::mirror_target;
 use upstream::{MirrorTarget, upstream_of};
@@ -39,26 +40,26 @@ pub(super) fn resolve_mirror(
     let query = Query::parse(request.parts.uri.query());
     let upstream = query.get("ns").filter(|_| request.parts.method.is_safe()).zip(operation.repository());
     let Some((host, name)) = upstream else { return Ok((operation, None)) };
-    let message = match mirror_target(request.state.images.store(), &request.registry_id, host, name)? {
+    match mirror_target(request.state.images.store(), &request.registry_id, host, name)? {
         MirrorTarget::Cached(name) => {
             request.is_for_other_registry = true;
-            return Ok((operation.with_repository(name), None));
+            Ok((operation.with_repository(name), None))
         }
         MirrorTarget::Ambiguous { name, whole } => {
             request.is_for_other_registry = true;
-            return Ok((operation.with_repository(name), Some(whole)));
+            Ok((operation.with_repository(name), Some(whole)))
         }
-        MirrorTarget::Own => return Ok((operation, None)),
-        MirrorTarget::Excluded => {
-            "the cache of the registry in `ns` excludes this repository: see `shoal cache list`".to_owned()
-        }
+        MirrorTarget::Own => Ok((operation, None)),
+        MirrorTarget::Excluded => Err(OciError::new(
+            Code::NameUnknown,
+            "the cache of the registry in `ns` excludes this repository: see `shoal cache list`",
+        )),
         MirrorTarget::UnknownHost => {
-            format!(
-                "{UNKNOWN_MIRROR_HOST}, and is not this cluster: see `shoal cache add` and `shoal host-name set`"
-            )
+            let message = "the registry in `ns` has no cache here, and is not this cluster: see `shoal cache add` and \
+                `shoal host-name set`";
+            Err(OciError::new(Code::NameUnknown, message).cause(ErrorCause::NoCache))
         }
-    };
-    Err(OciError::new(Code::NameUnknown, message))
+    }
 }
 
 /// Counts `error` if it makes containerd leave the cache for lack of a permission. A request without credentials is
