@@ -93,35 +93,29 @@ fn a_plan_is_carried_out_as_it_was_shown_and_images_come_back() {
         "action": { "type": "expire" },
     })]);
     let file = ground.node.file("policy");
-    std::fs::write(&file, text).expect("a file");
-    let given = ["--policy", file.to_str().expect("a path")];
-    let plan = |more: &[&str]| -> Value {
-        let asked = [&["lifecycle", "plan", REPOSITORY, "--output", "json"], &given[..], more].concat();
-        serde_json::from_str(&operated(&ground, &asked)).expect("a plan")
+    std::fs::write(&file, &text).expect("a file");
+    let preview = ["lifecycle", "preview", REPOSITORY, "--policy", file.to_str().expect("a path")];
+    let plan = || -> Value {
+        serde_json::from_str(&operated(&ground, &[&preview[..], &["--json"]].concat())).expect("a plan")
     };
     wait_until("the images to be indexed", CLUSTER_TIMEOUT, || {
-        run_shoal(&ground.node, &[&["lifecycle", "plan", REPOSITORY], &given[..]].concat()).status.success()
+        run_shoal(&ground.node, &preview).status.success()
     });
-    let before = plan(&[]);
+    let before = plan();
     assert_eq!((&before["expire"], &before["images"]), (&json!(3), &json!(4)), "{before}");
     assert!(before["freed_bytes"].as_u64().is_some_and(|bytes| bytes > 3 * 2048), "{before}");
-    assert!(
-        operated(&ground, &[&["lifecycle", "plan", REPOSITORY], &given[..]].concat()).contains("by rule 1")
-    );
+    assert!(operated(&ground, &preview).contains("by rule 1"));
     root.push_image(REPOSITORY, "v4");
-    let apply = |id: &str, more: &[&str]| {
-        let asked = [&["lifecycle", "apply", REPOSITORY, "--plan", id], &given[..], more].concat();
-        let done = run_shoal(&ground.node, &asked);
-        (done.status.success(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned())
+    let apply = |plan: &Value| {
+        let request = json!({ "repository": REPOSITORY, "policy": text, "apply": plan["id"] });
+        root.post("/api/v1/lifecycle")
+            .header("content-type", "application/json")
+            .body(request.to_string())
+            .send()
     };
-    let id = |plan: &Value| plan["id"].as_str().expect("an id").to_owned();
-    let (done, said) = apply(&id(&before), &["--yes"]);
-    assert!(!done && said.contains("not what they were"), "{said}");
-    let now = plan(&[]);
-    let (done, said) = apply(&id(&now), &[]);
-    assert!(!done && said.contains("4 of 5 images"), "{said}");
-    let (done, said) = apply(&id(&now), &["--yes"]);
-    assert!(done && said.contains("4 images expired"), "{said}");
+    let stale = apply(&before).json();
+    assert!(stale["message"].to_string().contains("not what they were"), "{stale}");
+    assert_eq!(apply(&plan()).json()["expire"], 4);
     assert_eq!(root.tags(REPOSITORY), ["v4"]);
 
     let digest = &images[1].digest;
@@ -130,12 +124,12 @@ fn a_plan_is_carried_out_as_it_was_shown_and_images_come_back() {
     missing.assert_error(404, "MANIFEST_UNKNOWN");
     // Another image has got the tag `v1` meanwhile, and keeps it.
     root.push_image(REPOSITORY, "v1");
-    operated(&ground, &["image", "restore", REPOSITORY, digest]);
+    operated(&ground, &["image", "undo", &format!("{REPOSITORY}@{digest}")]);
     root.get(format!("/v2/{REPOSITORY}/manifests/{digest}")).send().assert_status(200);
     assert_eq!(root.tags(REPOSITORY), ["v1", "v4"]);
-    operated(&ground, &["image", "restore", REPOSITORY, &images[2].digest]);
+    operated(&ground, &["image", "undo", &format!("{REPOSITORY}@{}", images[2].digest)]);
     assert_eq!(root.tags(REPOSITORY), ["v1", "v2", "v4"]);
-    let again = run_shoal(&ground.node, &["image", "restore", REPOSITORY, digest]);
+    let again = run_shoal(&ground.node, &["image", "undo", &format!("{REPOSITORY}@{digest}")]);
     assert!(String::from_utf8_lossy(&again.stderr).contains("no such image in the trash"), "{again:?}");
 }
 
@@ -164,7 +158,7 @@ fn what_is_protected_goes_by_no_way() {
         operated(&ground, &["job", "run", JOB, "--wait"]).contains("images expired")
     });
     root.get(&*manifest).send().assert_status(200);
-    let shown = operated(&ground, &["lifecycle", "plan", REPOSITORY]);
+    let shown = operated(&ground, &["lifecycle", "preview", REPOSITORY]);
     assert!(shown.contains("it is protected"), "{shown}");
     let whole = json!({ "repositoryName": REPOSITORY, "force": true });
     let refused = ground.refused("DeleteRepository", &whole);
@@ -211,9 +205,9 @@ fn events_tell_who_changed_what() {
     let pushed = ["image.pushed", "tag.moved"];
     assert_eq!(kinds, [&["repository.created"], &pushed[..], &pushed, &["tag.deleted"]].concat());
     assert!(all.iter().all(|event| event["actor"] == "arn:aws:iam::000000000000:root"), "{all:?}");
-    assert!(operated(&ground, &["image", "restore-tag", REPOSITORY, "v1"]).contains(&second.digest));
+    assert!(operated(&ground, &["image", "undo", "team/app:v1"]).contains(&second.digest));
     root.get(format!("/v2/{REPOSITORY}/manifests/v1")).send().assert_status(200);
-    let never = run_shoal(&ground.node, &["image", "restore-tag", REPOSITORY, "v9"]);
+    let never = run_shoal(&ground.node, &["image", "undo", "team/app:v9"]);
     assert!(String::from_utf8_lossy(&never.stderr).contains("never pointed to another image"), "{never:?}");
     root.delete(format!("/v2/{REPOSITORY}/manifests/v1")).send().assert_status(202);
     let of_tag = events(&["--repository", REPOSITORY, "--tag", "v1"]);

@@ -10,7 +10,7 @@ mod update_cost;
 use clap::Subcommand;
 use proto::admin::holder::{BlobSources, PullSources, SourceNode};
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
-use proto::admin::lifecycle::{RestoreRequest, Restored, Trash, TrashedImage};
+use proto::admin::lifecycle::{Restored, Trash, TrashedImage};
 use proto::admin::scan::{Attached, SbomFormat, SbomRequest};
 use proto::identity::RegistryId;
 
@@ -85,24 +85,6 @@ pub enum Command {
         /// Also list platforms, signatures and other attachments. JSON always has them
         #[arg(long)]
         parts: bool,
-    },
-    /// Restore a deleted image with those of its tags that are not in use. `undo` does the same
-    #[command(hide = true)]
-    Restore {
-        #[command(flatten)]
-        repository: RepositoryArgs,
-        /// Digest of the image, as `trash` shows it
-        #[arg(value_name = "DIGEST")]
-        digest: String,
-    },
-    /// Undo the last change of a tag. `undo` does the same
-    #[command(hide = true)]
-    RestoreTag {
-        #[command(flatten)]
-        repository: RepositoryArgs,
-        /// Name of the tag
-        #[arg(value_name = "TAG")]
-        tag: String,
     },
 }
 
@@ -280,19 +262,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Sbom { target, format, attach } => sbom(target, &format, attach),
         Command::Copy(args) => copy(args, false),
         Command::Move(args) => copy(args, true),
-        Command::Restore { repository, digest } => restore(repository, Some(digest), None),
-        Command::RestoreTag { repository, tag } => restore(repository, None, Some(tag)),
     }
-}
-
-fn restore(
-    repository: RepositoryArgs,
-    digest: Option<String>,
-    tag: Option<String>,
-) -> Result<String, ClientError> {
-    let RepositoryArgs { repository, args } = repository;
-    let request = RestoreRequest { registry: args.registry(), repository, digest, tag };
-    args.options.post("trash", &request, restored_text)
 }
 
 /// Confirms that an image was restored.

@@ -8,8 +8,6 @@ mod set;
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use proto::admin::lifecycle::LifecyclePlan;
-use proto::admin::lifecycle::PlannedImages;
 use proto::admin::lifecycle_policy::LifecyclePolicyInfo;
 use serde_json::Value;
 use ureq::http::StatusCode;
@@ -43,7 +41,6 @@ pub enum Command {
     /// Show the policy of a repository in words; with -o json, the policy document
     Show(RepositoriesArgs),
     /// Show what a policy would do to each image now, and why. Changes nothing
-    #[command(alias = "plan")]
     Preview {
         #[command(flatten)]
         repository: RepositoryArgs,
@@ -63,20 +60,6 @@ pub enum Command {
         repositories: RepositoriesArgs,
         #[command(flatten)]
         confirmation: Confirmation,
-    },
-    /// Carry out a plan of `preview`, or do nothing if the images have changed since
-    #[command(hide = true)]
-    Apply {
-        #[command(flatten)]
-        repository: RepositoryArgs,
-        #[command(flatten)]
-        rules: RuleArgs,
-        /// Id of the plan, as `preview` shows it
-        #[arg(long, value_name = "ID")]
-        plan: String,
-        /// Continue even if more than half of the images expire
-        #[arg(long)]
-        yes: bool,
     },
 }
 
@@ -121,8 +104,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Show(repositories) => show(&repositories),
         Command::Preview { repository: RepositoryArgs { repository, args }, rules } => {
-            let (plan, _) =
-                plan_rules(&args.client()?, &args, &repository, &rules, rules.policy()?.as_deref())?;
+            let plan = plan_rules(&args.client()?, &args, &repository, &rules)?;
             if !plan.accepts_usage_options {
                 rules.warn_of_basic_dialect();
             }
@@ -130,24 +112,6 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Run { repositories, confirmation } => run_now(&repositories, confirmation),
         Command::Remove { repositories, confirmation } => remove(&repositories, confirmation),
-        Command::Apply { repository: RepositoryArgs { repository, args }, rules, plan: id, yes } => {
-            let (client, policy) = (args.client()?, rules.policy()?);
-            let (now, policy) = plan_rules(&client, &args, &repository, &rules, policy.as_deref())?;
-            let now = now.counts();
-            if !yes && now.expire * 2 > now.images {
-                let message =
-                    format!("{} of {} images would expire: add --yes to confirm", now.expire, now.images);
-                return Err(ClientError::refused(message));
-            }
-            let done = plan(&client, &args, &repository, policy, Some(id))?;
-            Ok(render(args.options.output, &done, |done: &LifecyclePlan| {
-                let (PlannedImages { expire, archive, .. }, kept) = (done.counts(), done.kept);
-                let others = with_others(done.other_manifests());
-                format!(
-                    "{expire} images expired, {archive} archived{others}, {kept} kept, because they changed since the plan\n"
-                )
-            }))
-        }
     }
 }
 

@@ -43,22 +43,14 @@ pub enum Command {
     /// Find all scanned images with a vulnerability or package
     Search {
         /// Any id of the vulnerability, in any case
-        #[arg(value_name = "VULNERABILITY", conflicts_with_all = ["vulnerability", "package"])]
-        name: Option<String>,
+        #[arg(value_name = "VULNERABILITY", conflicts_with = "package")]
+        vulnerability: Option<String>,
         /// Name of the package or of its source package, in any case, with or without its group; or a package URL
-        #[arg(
-            long,
-            value_name = "NAME",
-            required_unless_present_any = ["vulnerability", "name"],
-            conflicts_with = "vulnerability"
-        )]
+        #[arg(long, value_name = "NAME", required_unless_present = "vulnerability")]
         package: Option<String>,
         /// Only versions older than this one, and those that cannot be compared. The epoch may be left out
         #[arg(long, value_name = "VERSION", requires = "package")]
         below: Option<String>,
-        /// Same as VULNERABILITY
-        #[arg(long, hide = true, value_name = "ID")]
-        vulnerability: Option<String>,
         #[command(flatten)]
         options: CommonArgs,
     },
@@ -109,8 +101,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             }
             Ok(render(options.output, &scans, |scans| list(scans)))
         }
-        Command::Search { name, package, below, vulnerability, options } => {
-            let vulnerability = name.or(vulnerability);
+        Command::Search { vulnerability, package, below, options } => {
             let hits = search::find(&options.client()?, [&package, &below, &vulnerability])?;
             Ok(render(options.output, &hits, search::show))
         }

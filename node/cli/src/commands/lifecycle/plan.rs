@@ -25,22 +25,18 @@ pub(super) fn plan(
     client.post("lifecycle", &LifecyclePlanRequest { registry, repository, policy, apply })
 }
 
-/// Plans the rules in the best dialect that the repository accepts, and returns that policy too. `basic` is the result
-/// of [`RuleArgs::policy`].
+/// Plans the rules in the best dialect that the repository accepts.
 pub(super) fn plan_rules(
     client: &Client,
     args: &RegistryArgs,
     repository: &str,
     rules: &RuleArgs,
-    basic: Option<&str>,
-) -> Result<(LifecyclePlan, Option<String>), ClientError> {
-    let first = plan(client, args, repository, basic.map(str::to_owned), None)?;
+) -> Result<LifecyclePlan, ClientError> {
+    let basic = rules.policy()?;
+    let first = plan(client, args, repository, basic.clone(), None)?;
     let dialect = if first.accepts_usage_options { Dialect::Usage } else { Dialect::Basic };
-    let policy = rules.in_dialect(basic, dialect);
-    if policy.as_deref() == basic {
-        return Ok((first, policy));
-    }
-    Ok((plan(client, args, repository, policy.clone(), None)?, policy))
+    let policy = rules.in_dialect(basic.as_deref(), dialect);
+    if policy == basic { Ok(first) } else { plan(client, args, repository, policy, None) }
 }
 
 /// Effect of a lifecycle policy on one repository now.
@@ -135,7 +131,6 @@ pub(super) fn plan_table(plan: &LifecyclePlan) -> String {
     let rest = plan.images - plan.decisions.len() as u64;
     let rest = if rest > 0 { format!("and {rest} more\n") } else { String::new() };
     let sum = pairs([
-        ("plan", plan.id.clone()),
         (
             "expire",
             format!(
