@@ -315,8 +315,6 @@ impl Metrics {
             requests.request_bytes.clone(),
         );
         registry.register("logins_refused", "Rejected passwords and tokens", requests.refused_logins.clone());
-        let help = "Always 0. It exists for dashboards that ask for it";
-        registry.register("manifest_reads_reused", help, Counter::<u64>::default());
         let help = "Pulls through a mirror that were denied, so that the client went to the other registry";
         registry.register("mirror_refusals", help, requests.mirror_refusals.clone());
         requests.sign_on.register(&mut registry);

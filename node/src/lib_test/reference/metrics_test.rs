@@ -33,7 +33,7 @@ const GROUPS: [(&str, &str, &str); 17] = [
         "[Problems](problems.md) explains the kinds of problems.",
         "ready alive removed health problems cluster clock certificate",
     ),
-    ("Requests", "", "http sent_by manifest_reads mirror"),
+    ("Requests", "", "http sent_by mirror"),
     ("Logins and the audit log", "", "logins provider audit"),
     ("Uploads", "", "uploads push"),
     ("Blobs and disks", "", "disk blob cache scrub region_loss"),
