@@ -176,10 +176,8 @@ pub struct Status {
     pub cluster_id: String,
     /// Id of the node that sends the response.
     pub node: String,
-    /// Reasons why this node is not ready for clients, as at `/readyz`. Empty: it is ready. Absent: the node runs an
-    /// older release without this field.
-    #[serde(default)]
-    pub not_ready: Option<Vec<String>>,
+    /// Reasons why this node is not ready for clients, as at `/readyz`. Empty: it is ready.
+    pub not_ready: Vec<String>,
     /// Whether a majority of voters can be reached, which writes and reads by tag need.
     pub quorum: bool,
     /// Node id of the leader.
@@ -222,9 +220,8 @@ pub struct Status {
     /// Effects of losing all nodes of a region, for each region. Empty if there is only one.
     #[serde(default)]
     pub region_losses: Vec<RegionLoss>,
-    /// See [`caches::HostNameList`]. Absent: the node runs an older release without this field.
-    #[serde(default)]
-    pub host_names: Option<Vec<String>>,
+    /// See [`caches::HostNameList`].
+    pub host_names: Vec<String>,
     /// Blobs that should have copies in two regions, as their repositories require, but do not.
     #[serde(default)]
     pub blobs_in_one_region: u64,
@@ -243,9 +240,8 @@ pub struct Status {
     /// runs a newer release.
     #[serde(default)]
     pub level: u32,
-    /// Verdict that follows from `problems`. Absent: the node runs an older release without this field.
-    #[serde(default)]
-    pub health: Option<Health>,
+    /// Verdict that follows from `problems`.
+    pub health: Health,
     /// Absent: the cluster has no edges, or the responding node is one.
     #[serde(default)]
     pub edges: Option<edges::EdgeCounts>,

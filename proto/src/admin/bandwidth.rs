@@ -18,8 +18,7 @@ pub struct BandwidthStatus {
     pub wide_area_rate: Option<u64>,
     /// Monthly budget for traffic with other regions.
     pub budget: Option<BandwidthBudget>,
-    /// Absent: the release of the node has no deltas.
-    pub deltas: Option<DeltaStatus>,
+    pub deltas: DeltaStatus,
     /// Rates and budgets that do not cover the traffic with the cluster, each with the remedy.
     #[serde(default)]
     pub warnings: Vec<String>,

@@ -53,7 +53,7 @@ pub struct EdgeInfo {
     pub problems: Vec<EdgeProblem>,
     /// Arrival of the report.
     pub reported_ms: Option<u64>,
-    /// Absent: it runs an older release, or has not been connected since it was updated.
+    /// Absent: it has sent none yet.
     pub report: Option<EdgeReport>,
 }
 

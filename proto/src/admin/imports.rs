@@ -138,9 +138,8 @@ pub struct Verification {
     /// Imports only: images and tags that differ because they were pushed or deleted in this registry.
     pub changed_here: Vec<Remark>,
     /// Imports only: repositories and platforms that the source has named, and then reports as empty or missing.
-    /// Absent: the node runs an older release, which does not report denied lists either.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub not_in_source: Option<Vec<Remark>>,
+    #[serde(default)]
+    pub not_in_source: Vec<Remark>,
     /// Absent on the last page.
     pub next: Option<String>,
 }

@@ -29,9 +29,8 @@ pub struct LifecyclePlan {
     /// Number of images that stay, but lose some of their tags.
     #[serde(default)]
     pub untag: u64,
-    /// The counts without platforms and attachments. Absent: the node runs an earlier release.
-    #[serde(default)]
-    pub whole_images: Option<PlannedImages>,
+    /// The counts without platforms and attachments.
+    pub whole_images: PlannedImages,
     /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
     #[serde(default)]
     pub accepts_usage_options: bool,
@@ -111,14 +110,8 @@ pub struct PlannedImages {
 }
 
 impl LifecyclePlan {
-    /// Returns the numbers that people read.
-    pub fn counts(&self) -> PlannedImages {
-        let Self { images, expire, archive, .. } = *self;
-        self.whole_images.unwrap_or(PlannedImages { images, expire, archive })
-    }
-
     /// Returns the number of platforms and attachments that expire or are archived.
     pub fn other_manifests(&self) -> u64 {
-        (self.expire + self.archive).saturating_sub(self.counts().expire + self.counts().archive)
+        (self.expire + self.archive).saturating_sub(self.whole_images.expire + self.whole_images.archive)
     }
 }

@@ -27,12 +27,7 @@ impl Regions {
 
 impl fmt::Display for Regions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.all_regions, self.region.as_str()) {
-            (true, _) => f.write_str("all"),
-            // Nodes of earlier releases do not name the region.
-            (false, "") => f.write_str("one"),
-            (false, region) => write!(f, "only {region}"),
-        }
+        if self.all_regions { f.write_str("all") } else { write!(f, "only {}", self.region) }
     }
 }
 

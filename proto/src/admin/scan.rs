@@ -265,9 +265,8 @@ pub struct PackageSearch {
 pub struct SearchHits {
     /// One entry for each matching package of an image.
     pub hits: Vec<SearchHit>,
-    /// Number of images that were searched for this page. Absent: the node runs an older release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub searched: Option<u64>,
+    /// Number of images that were searched for this page.
+    pub searched: u64,
     /// Number of images that were not searched, because no scan was ever requested for them.
     #[serde(default)]
     pub without_scan: u64,

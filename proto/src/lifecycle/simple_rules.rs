@@ -26,7 +26,7 @@ refuse_arrays!(SimpleRules);
 /// Options that the rules may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// For strict registries, and for clusters with older releases.
+    /// For strict registries.
     Basic,
     Usage,
 }

@@ -9,7 +9,7 @@ impl SearchHits {
     /// Adds the following page.
     pub fn append(&mut self, page: Self) {
         self.hits.extend(page.hits);
-        self.searched = self.searched.zip(page.searched).map(|(before, now)| before + now);
+        self.searched += page.searched;
         self.without_scan += page.without_scan;
         self.not_searched += page.not_searched;
         self.partly_searched += page.partly_searched;
@@ -28,15 +28,12 @@ impl SearchHits {
     /// Returns sentences on the images that were searched, and on those that may have a hit although none is listed.
     pub fn summary(&self) -> Vec<String> {
         let images = |count: u64| format!("{count} image{}", if count == 1 { "" } else { "s" });
-        let mut sentences = vec![match self.searched {
-            Some(searched) => {
-                let verb = if self.without_scan == 1 { "has" } else { "have" };
-                format!("Searched {}; {} {verb} no scan.", images(searched), images(self.without_scan))
-            }
-            None => {
-                "A node of an older release answered: it compares names exactly, and counts no images.".into()
-            }
-        }];
+        let verb = if self.without_scan == 1 { "has" } else { "have" };
+        let mut sentences = vec![format!(
+            "Searched {}; {} {verb} no scan.",
+            images(self.searched),
+            images(self.without_scan)
+        )];
         for (count, text) in [
             (self.not_searched, "could not be searched: the scan failed or is not finished"),
             (self.partly_searched, "could be searched only in part: see the gaps in the findings"),

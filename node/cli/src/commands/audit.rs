@@ -176,7 +176,8 @@ fn all_nodes(command: &Command, client: &Client, mut query: TrailQuery) -> Resul
     }
 }
 
-/// Returns the last entries of the full nodes that cannot be asked any more. Older releases have none.
+/// Returns the last entries of the full nodes that cannot be asked any more. They are an addition to this
+/// node's log, so a failure to read them is no error.
 fn of_lost_nodes(client: &Client, query: TrailQuery) -> String {
     let trail = read_trail(client, TrailQuery { lost_nodes: true, last: Some(DEFAULT_LAST), ..query })
         .unwrap_or_default();

@@ -41,22 +41,18 @@ fn table(status: &BandwidthStatus) -> String {
             ("resets", format_time(budget.until_ms)),
         ]),
     }
-    if let Some(DeltaStatus { mode, links, savings }) = &status.deltas {
-        let links: Vec<_> = links.iter().map(|link| locality_name(*link)).collect();
-        let links = if links.is_empty() {
-            "no link".to_owned()
-        } else {
-            format!("these links: {}", links.join(", "))
-        };
-        let saved = |deltas: DeltaBytes| {
-            deltas.describe(bytes).map_or("none".to_owned(), |text| text + " since the start")
-        };
-        rows.extend([
-            ("deltas", format!("{mode}; now for {links}")),
-            ("deltas received", saved(savings.received)),
-            ("deltas sent", saved(savings.sent)),
-        ]);
-    }
+    let DeltaStatus { mode, links, savings } = &status.deltas;
+    let links: Vec<_> = links.iter().map(|link| locality_name(*link)).collect();
+    let links =
+        if links.is_empty() { "no link".to_owned() } else { format!("these links: {}", links.join(", ")) };
+    let saved = |deltas: DeltaBytes| {
+        deltas.describe(bytes).map_or("none".to_owned(), |text| text + " since the start")
+    };
+    rows.extend([
+        ("deltas", format!("{mode}; now for {links}")),
+        ("deltas received", saved(savings.received)),
+        ("deltas sent", saved(savings.sent)),
+    ]);
     rows.extend(status.warnings.iter().map(|warning| ("WARNING", warning.clone())));
     pairs(rows)
 }
@@ -81,7 +77,7 @@ mod tests {
         let mut savings = DeltaSavings::default();
         savings.received.add(3, 90);
         let (budget, deltas) =
-            (Some(budget), Some(DeltaStatus { mode: DeltaMode::Auto, links: Vec::new(), savings }));
+            (Some(budget), DeltaStatus { mode: DeltaMode::Auto, links: Vec::new(), savings });
         let shown = table(&BandwidthStatus {
             zone_rate,
             region_rate,

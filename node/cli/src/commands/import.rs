@@ -176,11 +176,7 @@ impl ImportArgs {
     }
 
     fn compare(&self, client: &Client) -> Result<Verification, ClientError> {
-        let verification = verification::compare(client, &self.args, "imports/verify", &self.name)?;
-        if verification.not_in_source.is_none() {
-            warn("this node's release overlooks what the source denies: compare again at an upgraded node");
-        }
-        Ok(verification)
+        verification::compare(client, &self.args, "imports/verify", &self.name)
     }
 
     fn finish(&self, accepted: &[String]) -> Result<String, ClientError> {

@@ -195,7 +195,7 @@ fn run_now(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Resul
     for effect in &mut planned {
         let done = plan(&client, args, &effect.repository, None, Some(effect.plan.clone()))?;
         (effect.expire, effect.archive, effect.untag) =
-            (done.counts().expire, done.counts().archive, done.untag);
+            (done.whole_images.expire, done.whole_images.archive, done.untag);
         effect.other_manifests = done.other_manifests();
     }
     Ok(render(args.options.output, &planned, |planned| match &planned[..] {

@@ -131,10 +131,6 @@ fn show_progress(image: String, args: &RegistryArgs) -> Result<String, ClientErr
     }
     let client = args.client()?;
     let rollout = client.get::<Rollout>(&args.path("rollouts/show", &[("image", &image)]));
-    // Older releases lack the route.
-    if matches!(rollout, Err(ClientError::UnexpectedResponse { .. })) {
-        return args.options.get(&of_rule, show);
-    }
     let is_enough = args.options.output == Format::Table
         && rollout.as_ref().is_ok_and(|rollout| rollout.sites > MAX_SITES);
     let rule: Option<PrefetchProgress> = if is_enough { None } else { client.get(&of_rule).ok() };

@@ -32,7 +32,7 @@ pub(super) fn show(found: &SearchHits) -> String {
         vec![image, hit.package.clone(), hit.version.clone(), hit.fixed_version.clone().unwrap_or_default()]
     };
     let table = match (found.hits.is_empty(), found.searched) {
-        (true, Some(0)) => "There is no scanned image to search, so the answer is unknown.\n".to_owned(),
+        (true, 0) => "There is no scanned image to search, so the answer is unknown.\n".to_owned(),
         (true, _) => "None of the images that were searched has it.\n".to_owned(),
         (false, _) => {
             columns(&["IMAGE", "PACKAGE", "VERSION", "FIXED IN"], found.hits.iter().map(row)) + "\n"

@@ -91,7 +91,6 @@ impl ChangeArgs {
         path: &str,
         request: &impl Serialize,
     ) -> Result<Changed<T>, ClientError> {
-        // A route of its own, so that a node of an earlier release cannot take a dry run for the change.
         let dry_run = || client.post::<Changed<T>>(&format!("{path}/dry-run"), request);
         if self.dry_run {
             return dry_run();
@@ -104,9 +103,6 @@ impl ChangeArgs {
                 let hint = if is_replaced { "`update` would keep what you have not named. " } else { "" };
                 self.confirmation.ask(&format!("{hint}Make this change?"))?;
                 confirmed = Some(difference);
-            }
-            Some(Err(ClientError::UnexpectedResponse { .. })) => {
-                self.confirmation.ask("The node cannot show what this replaces. Make this change?")?;
             }
             Some(Err(error)) => return Err(error),
             Some(Ok(_)) | None => {}

@@ -34,22 +34,12 @@ impl StatusArgs {
 
 /// Fails with the reasons if the node is not ready for clients. In that case prints `text` first.
 fn check(status: &Status, text: String) -> Result<String, ClientError> {
-    let reasons = not_ready(status);
+    let reasons = &status.not_ready;
     if reasons.is_empty() {
         return Ok(text);
     }
     print(&text);
     Err(ClientError::refused(format!("{} is not ready for clients: {}", status.node, reasons.join("; "))))
-}
-
-/// Returns why the node is not ready for clients.
-fn not_ready(status: &Status) -> Vec<String> {
-    match &status.not_ready {
-        Some(reasons) => reasons.clone(),
-        // The first release sends no reasons. An edge is ready without a quorum.
-        None if status.quorum || status.contact_age_seconds.is_some() => Vec::new(),
-        None => vec!["there is no quorum".to_owned()],
-    }
 }
 
 /// `time_left` describes the time until no copies are missing.
@@ -79,11 +69,12 @@ fn table(status: &Status, time_left: &str) -> String {
         0 => "none".to_owned(),
         damaged => format!("{damaged} cannot be read: see `shoal blob damaged`"),
     };
-    let ready = match &not_ready(status)[..] {
+    let ready = match &status.not_ready[..] {
         [] => "yes".to_owned(),
         reasons => format!("NO: {}", reasons.join("; ")),
     };
     let rows = [
+        ("health", status.health.as_str().to_owned()),
         ("cluster", status.cluster_id.clone()),
         ("answered by", status.node.clone()),
         ("ready", ready),
@@ -102,14 +93,19 @@ fn table(status: &Status, time_left: &str) -> String {
     let is_listed =
         |node: &&NodeHealth| node.kind == NodeKind::Full || status.nodes.len() <= MAX_LISTED_NODES;
     let nodes = columns(&TITLES, status.nodes.iter().filter(is_listed).map(row));
-    let names = status.host_names.as_ref().map(|names| {
-        ("host names", if names.is_empty() { super::host_name::NOT_SET.to_owned() } else { names.join(", ") })
-    });
-    let health = status.health.map(|health| ("health", health.as_str().to_owned()));
-    let rows = health.into_iter().chain(rows).chain(status.edges.map(|edges| ("edges", edges.to_string())));
+    let names = match &status.host_names[..] {
+        [] => super::host_name::NOT_SET.to_owned(),
+        names => names.join(", "),
+    };
+    let rows = rows.into_iter().chain(status.edges.map(|edges| ("edges", edges.to_string())));
     let bucket = status.bucket.as_ref().map(|bucket| ("bucket", super::bucket::one_line(bucket)));
-    let rows =
-        pairs(rows.chain(bucket).chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
+    let rows = pairs(
+        rows.chain(bucket)
+            .chain([("host names", names)])
+            .chain(in_one_region(status))
+            .chain(contact)
+            .chain(clock),
+    );
     let problems: String = status.problems.iter().map(describe).collect();
     format!("{rows}\n{problems}{nodes}{}", region_losses(&status.region_losses))
 }

@@ -22,9 +22,7 @@ pub(super) fn compare(
         let mut page: Verification = client.post_slow(path, &request)?;
         all.differences.append(&mut page.differences);
         all.changed_here.append(&mut page.changed_here);
-        if let Some(remarks) = page.not_in_source {
-            all.not_in_source.get_or_insert_default().extend(remarks);
-        }
+        all.not_in_source.append(&mut page.not_in_source);
         (all.repositories, all.images, all.next) =
             (all.repositories + page.repositories, all.images + page.images, page.next);
         if all.next.is_none() {
@@ -56,7 +54,7 @@ pub(super) fn report(
 
 pub(super) fn describe(verification: &Verification) -> String {
     let Verification { repositories, images, differences, changed_here, .. } = verification;
-    let lacking = remarks("NOT IN THE SOURCE", verification.not_in_source.as_deref().unwrap_or_default());
+    let lacking = remarks("NOT IN THE SOURCE", &verification.not_in_source);
     let result = match (differences.is_empty(), lacking.is_empty()) {
         (true, true) => "nothing is missing",
         (true, false) => "nothing is missing of what the source shows",

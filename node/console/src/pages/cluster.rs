@@ -88,7 +88,7 @@ impl ClusterPage {
         Self {
             summary: summary(status),
             fleet: None,
-            state: ServiceState::new(status.not_ready.as_deref().unwrap_or_default(), Some(status), None),
+            state: ServiceState::new(&status.not_ready, Some(status), None),
             problems: problem_rows(&frame, status, now_ms),
             zones: if is_large { zone_rows(&nodes) } else { Vec::new() },
             regions: regions

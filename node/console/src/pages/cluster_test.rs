@@ -39,7 +39,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
     Status {
         cluster_id: String::new(),
         node: "id0".to_owned(),
-        not_ready: None,
+        not_ready: Vec::new(),
         quorum: true,
         leader: Some("id0".to_owned()),
         term: 1,
@@ -58,7 +58,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         voters_responding: 3,
         zone_spare: true,
         region_losses: Vec::new(),
-        host_names: None,
+        host_names: Vec::new(),
         blobs_in_one_region: 0,
         contact_age_seconds: None,
         clock_seconds_ahead: 0,
@@ -66,7 +66,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         peer_bytes_today: 3 << 30,
         other_region_bytes_today: 0,
         edges: None,
-        health: Some(Health::Healthy),
+        health: Health::Healthy,
         problems: Vec::new(),
         nodes,
     }
@@ -119,7 +119,7 @@ fn without_a_quorum_the_page_says_so_and_gives_the_command() {
         remedy: "Run `a <script>` first".to_owned(),
         command: "shoal node list".to_owned(),
     };
-    let health = Some(Health::Failing);
+    let health = Health::Failing;
     let html = page(&Status { quorum: false, health, problems: vec![problem], ..status(vec![node(0)]) });
     assert!(html.contains("Run <code>a ") && !html.contains('`'), "{html}");
     assert!(html.contains("Failing. Nobody can push") && html.contains("shoal node list"), "{html}");

@@ -70,7 +70,7 @@ mod tests {
         let next = next.map(str::to_owned);
         let hits = hits.map(|hits| SearchHits {
             hits,
-            searched: Some(1),
+            searched: 1,
             without_scan: 2,
             similar: vec!["<b>".to_owned()],
             next,

@@ -137,7 +137,7 @@ impl OverviewPage {
 impl ServiceState {
     /// `obstacles` are the reasons why this node is not ready. `status` is `None` if the user may not see it.
     pub(super) fn new(obstacles: &[String], status: Option<&Status>, last_health: Option<Health>) -> Self {
-        let health = status.map_or(last_health, |status| status.health);
+        let health = status.map(|status| status.health).or(last_health);
         let (class, verdict) = match health {
             Some(Health::Failing) => (" bad", "Failing."),
             Some(Health::Degraded) => (" warning", "Degraded."),

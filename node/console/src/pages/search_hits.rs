@@ -67,7 +67,7 @@ fn nothing_found(search: &PackageSearch, hits: &SearchHits) -> &'static str {
     match (&hits.next, &search.after) {
         (Some(_), _) => "None of the images that were searched so far has it.",
         (None, Some(_)) => "No further image that was searched has it.",
-        (None, None) if hits.searched == Some(0) => {
+        (None, None) if hits.searched == 0 => {
             "There is no scanned image to search, so the answer is unknown."
         }
         (None, None) => "None of the images that were searched has it.",

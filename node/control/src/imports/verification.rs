@@ -40,9 +40,7 @@ pub(super) async fn verify(source: &Source<'_>, after: Option<String>) -> Import
         result.lock().repositories += 1;
     }
     let mut result = Verification { next: page.cursor(), ..result.into_inner() };
-    for remarks in
-        [&mut result.differences, &mut result.changed_here, result.not_in_source.get_or_insert_default()]
-    {
+    for remarks in [&mut result.differences, &mut result.changed_here, &mut result.not_in_source] {
         remarks.sort();
         remarks.dedup();
     }
@@ -98,7 +96,7 @@ impl Comparison<'_> {
     }
 
     fn source_lacks(&self, item: &str, reason: &str) {
-        self.result.lock().not_in_source.get_or_insert_default().push(Remark::new(item, reason));
+        self.result.lock().not_in_source.push(Remark::new(item, reason));
     }
 
     /// Compares an image with its platforms, and with everything that is attached to them.

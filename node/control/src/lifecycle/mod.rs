@@ -99,7 +99,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
         })?;
         let LifecycleCounts { expired, archived, untagged, kept, .. } =
             execute_steps(&control.store, &steps, &actor.author(), |_| ()).await?;
-        document.whole_images = Some(plan.whole_images(&kept));
+        document.whole_images = plan.whole_images(&kept);
         (document.expire, document.archive, document.untag, document.kept) =
             (expired, archived, untagged, kept.len() as u64);
         document.decisions.clear();
@@ -177,7 +177,7 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         expire: due.len() as u64 - archive,
         archive,
         untag: due_tags.len() as u64,
-        whole_images: Some(plan.whole_images(&BTreeSet::new())),
+        whole_images: plan.whole_images(&BTreeSet::new()),
         accepts_usage_options: false,
         kept: 0,
         freed_bytes,

@@ -71,7 +71,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
     Ok(Status {
         cluster_id: format_cluster_id(control.node.cluster_id),
         node: NodeId::new(status.node).map_or_else(String::new, |node| node.to_string()),
-        not_ready: Some(lines(&readiness::obstacles(&facts))),
+        not_ready: lines(&readiness::obstacles(&facts)),
         quorum: has_quorum,
         leader: status.leader.and_then(NodeId::new).map(|leader| leader.to_string()),
         term: status.term,
@@ -85,7 +85,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         copies_wanted: u64::from(layout.wanted_copies()),
         blobs_with_too_few_copies: counts.blobs.all,
         region_losses: regions::losses(reader, &nodes, stops_writes)?,
-        host_names: Some(HostNames::read(reader)?.with(control.store.host_names()).into_vec()),
+        host_names: HostNames::read(reader)?.with(control.store.host_names()).into_vec(),
         blobs_in_one_region: counts.blobs_in_one_region,
         is_recounting: state::copies::is_recounting(reader)?,
         voters_responding: healthy_zones.len() as u64,
@@ -100,7 +100,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         bucket: counts.bucket.map(|(bucket, _)| bucket).filter(|_| !control.is_edge()),
         edges: Some(EdgeCounts::of(&monitors.problems.fleet.edges(&nodes)))
             .filter(|counts| *counts != EdgeCounts::default()),
-        health: Some(health(&problems)),
+        health: health(&problems),
         problems: problems.into_iter().map(problem_document).collect(),
     })
 }

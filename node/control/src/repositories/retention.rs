@@ -50,7 +50,7 @@ pub async fn set(
     let (names, mut closer) = without_closer(&control.metadata.read().await?, &registry, pattern, names)?;
     for name in names {
         let mut planned = plan(control, actor, new(&name)).await?;
-        let counts = planned.plan.counts();
+        let counts = planned.plan.whole_images;
         if counts.expire == counts.images && counts.images > 0 && !request.allow_delete_all {
             let all = counts.images;
             return Err(Error::Invalid(format!(

@@ -228,7 +228,7 @@ impl<'a> Walk<'a> {
     fn finish(self, is_finished: bool) -> SearchHits {
         let position = self.last_visible.map(|(repository, digest)| format!("{repository}@{digest}"));
         self.target.add_hints(SearchHits {
-            searched: Some(self.searched),
+            searched: self.searched,
             is_limited: !matches!(self.scope, Some(ReportScope::All)),
             teams: self.scope.map(|scope| scope.teams()).unwrap_or_default(),
             next: position.filter(|_| !is_finished),

@@ -35,8 +35,7 @@ pub async fn show(control: &Control, actor: &Actor, usage: Arc<BandwidthUsage>) 
         .filter(|link| holders.wants_delta(*link))
         .map(locality_document)
         .collect();
-    let deltas =
-        Some(DeltaStatus { mode: holders.deltas.mode, links, savings: holders.deltas.metrics.savings() });
+    let deltas = DeltaStatus { mode: holders.deltas.mode, links, savings: holders.deltas.metrics.savings() };
     Ok(BandwidthStatus {
         zone_rate,
         region_rate,

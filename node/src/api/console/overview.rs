@@ -36,8 +36,8 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         None
     };
     // Observing the obstacles to readiness again could take seconds while there is no quorum.
-    let obstacles = match status.as_deref().and_then(|status| status.not_ready.clone()) {
-        Some(obstacles) => obstacles,
+    let obstacles = match &status {
+        Some(status) => status.not_ready.clone(),
         None => obstacles(&request.state.monitors).await,
     };
     // The page must show the problems of a cluster that cannot compute these figures.

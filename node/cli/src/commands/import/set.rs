@@ -119,11 +119,7 @@ pub(super) fn run(set: SetArgs, unset: Option<UnsetArgs>) -> Result<String, Clie
             change.send(&client, "imports/update", &update)?
         }
         None if set.dry_run => {
-            let difference = match change.send::<ImportInfo>(&client, "imports", &request) {
-                // A node of an earlier release has only the preview.
-                Err(ClientError::UnexpectedResponse { .. }) => Default::default(),
-                compared => compared?.difference,
-            };
+            let difference = change.send::<ImportInfo>(&client, "imports", &request)?.difference;
             setting::report(&difference);
             let previewed = Changed { result: preview(&client, request)?, difference };
             return Ok(render(set.args.options.output, &previewed, |all| describe_preview(&all.result)));

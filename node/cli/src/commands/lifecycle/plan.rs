@@ -60,7 +60,7 @@ pub(super) struct Effect {
 impl Effect {
     pub(super) fn new(repository: String, plan: LifecyclePlan) -> Self {
         let (PlannedImages { images, expire, archive }, other_manifests) =
-            (plan.counts(), plan.other_manifests());
+            (plan.whole_images, plan.other_manifests());
         let LifecyclePlan { id, untag, freed_bytes, .. } = plan;
         Self {
             repository,
@@ -135,12 +135,12 @@ pub(super) fn plan_table(plan: &LifecyclePlan) -> String {
             "expire",
             format!(
                 "{} of {} images{}",
-                plan.counts().expire,
-                plan.counts().images,
+                plan.whole_images.expire,
+                plan.whole_images.images,
                 with_others(plan.other_manifests())
             ),
         ),
-        ("archive", plan.counts().archive.to_string()),
+        ("archive", plan.whole_images.archive.to_string()),
         ("untag", plan.untag.to_string()),
         ("bytes freed", bytes(plan.freed_bytes)),
     ]);

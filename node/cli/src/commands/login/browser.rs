@@ -55,11 +55,8 @@ fn random_text() -> Result<String, ClientError> {
 }
 
 pub(super) fn sign_in(client: &Client, opens_browser: bool) -> Result<SignedIn, ClientError> {
-    if client.without_login(SIGN_IN_OPTIONS_PATH, None)?.get("providers").is_none() {
-        return Err(ClientError::refused(
-            "this node runs a release without sign-in by browser: log in with --user",
-        ));
-    }
+    // Opens no browser for a node that cannot be reached.
+    client.without_login(SIGN_IN_OPTIONS_PATH, None)?;
     let verifier = random_text()?;
     let url = format!("{}/sign-in?code_challenge={}", client.url(), code_challenge(&verifier));
     let code = if opens_browser { code_from_browser(&url)? } else { pasted_code(&url)? };

@@ -30,7 +30,7 @@ pub(super) fn run(RepositoryArgs { repository: name, args }: &RepositoryArgs) ->
     let repository = all.find(|repository| repository.name == *name).ok_or_else(|| {
         ClientError::refused(format!("there is no repository {name}: `shoal repo list` shows all"))
     })?;
-    // Nodes of earlier releases lack the route.
+    // The list also has repositories that the caller may see, but not describe.
     let applied = client.get(&args.path("repositories/rules", &[("name", name)])).unwrap_or_else(|error| {
         warn(&format!("the rules of {name} cannot be shown: {error}"));
         AppliedRules { rules: Vec::new(), hidden: RuleKind::ALL.to_vec() }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use proto::admin::scan::{Advisories, DataSetInfo};
-use proto::admin::vulndb::{SourceInfo, UpdateStatus};
+use proto::admin::vulndb::UpdateStatus;
 use proto::advisory_source::Feed;
 
 use crate::client::{Client, ClientError};
@@ -52,7 +52,7 @@ pub(in crate::commands) fn show(advisories: &Advisories) -> String {
         return "there are no advisories: get them with `shoal scan enable` or `shoal vulndb import`\n"
             .to_owned();
     }
-    let sources = current.as_ref().map(sources).unwrap_or_default();
+    let sources = current.as_ref().map(|data| &data.sources[..]).unwrap_or_default();
     let names =
         sources.iter().map(|source| &source.name).chain(updates.sources.iter().map(|check| &check.name));
     let names: BTreeSet<_> = names.map(|name| (Feed::named(name), name)).collect();
@@ -90,18 +90,6 @@ pub(in crate::commands) fn show(advisories: &Advisories) -> String {
 const NVD_NOTICE: &str =
     "This product uses data from the NVD API but is not endorsed or certified by the NVD.";
 const EPSS_NOTICE: &str = "See EPSS at https://www.first.org/epss.";
-
-/// Nodes of earlier releases report only the numbers of advisories.
-fn sources(data: &DataSetInfo) -> Vec<SourceInfo> {
-    let counted = data.records.iter().filter(|(name, _)| data.sources.is_empty() && !name.contains(':'));
-    let source = |(name, records): (&String, &u64)| SourceInfo {
-        name: name.clone(),
-        records: *records,
-        changed: String::new(),
-        size_bytes: 0,
-    };
-    counted.map(source).chain(data.sources.iter().cloned()).collect()
-}
 
 fn update_lines(updates: &UpdateStatus) -> Vec<String> {
     let Some(settings) = &updates.settings else {

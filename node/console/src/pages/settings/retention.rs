@@ -169,8 +169,8 @@ pub fn preview(planned: &Changed<Retention>, now_ms: u64) -> Preview {
         [] => "No repository has such a name yet.".to_owned(),
         _ => format!(
             "The first run would delete {} of {} and free {}.",
-            number(sum(|plan| plan.counts().expire)),
-            count(sum(|plan| plan.counts().images), "image"),
+            number(sum(|plan| plan.whole_images.expire)),
+            count(sum(|plan| plan.whole_images.images), "image"),
             size(sum(|plan| plan.freed_bytes))
         ),
     }];
