@@ -124,8 +124,7 @@ pub struct Gate {
     /// Whether the gate applies in all regions of the account. Such a gate is stored in the default region.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all_regions: bool,
-    /// Whether images that contain only JSON need signatures, too. The cluster sets this when it stores a gate; those from
-    /// before format level 15 lack it.
+    /// Only written. Without it, a node of level 26 asks for no signature of images that contain only JSON.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schemars(skip)]
     pub uses_roles: bool,
@@ -150,12 +149,21 @@ pub struct ScanCondition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_epss: Option<Probability>,
     /// Severity with which findings without one count. With `UNDEFINED`, they pass, and so do findings without an EPSS
-    /// score. Absent in a request: `HIGH`. Absent in a stored gate: `UNDEFINED`.
+    /// score. Absent: `HIGH`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrated: Option<Severity>,
 }
 
 impl ScanCondition {
+    /// Unknown is not clean.
+    pub const DEFAULT_UNRATED: Severity = Severity::High;
+
+    /// Fills in `unrated` if the condition is about findings, so that conditions of the same meaning are equal.
+    #[must_use]
+    pub fn with_defaults(self) -> Self {
+        Self { unrated: self.unrated.or(self.severity.and(Some(Self::DEFAULT_UNRATED))), ..self }
+    }
+
     /// Names the data that the condition needs besides advisories, if `has` denies its feed.
     pub fn missing_data(&self, has: impl Fn(Feed) -> bool) -> Option<&'static str> {
         let needs = [

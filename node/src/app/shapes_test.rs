@@ -570,8 +570,10 @@ async fn every_shape_goes_through_every_operation() {
         let trail = Trail::new([audit.clone(), audit.clone()], folder.path().into(), monitors.problems.fleet.clone());
         recall::check_recalls(&cases, &trail).await;
         let keys = gates::keys(control, root, input(json!({}))).await.expect("keys").keys;
-        let gate = json!({"pattern": "*", "gate": {"signatures": {"needed": 1, "keys": keys}}});
-        gates::set(control, root, control::documents::Mode::Store, input(gate)).await.expect("a gate");
+        // Stored as level 14 did, without `uses_roles`.
+        let gate: proto::gate::Gate = input(json!({"signatures": {"needed": 1, "keys": keys}}));
+        let put = cluster_core::document::put(control.default_registry(), &"*".parse().expect("an id"), &gate);
+        registry.store().metadata().propose(put).await.expect("a gate");
         for case in &cases {
             let signed = case.expected(|row| row.is_signed).into_iter().map(|name| (name, 1)).collect();
             assert_eq!(case.signatures(), signed, "{}", case.name);

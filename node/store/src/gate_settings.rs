@@ -7,7 +7,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::patterns::PatternRule;
-use proto::gate::{Gate, GatePattern};
+use proto::gate::GatePattern;
 use proto::settings::{matches_wildcards, specificity};
 
 use crate::Store;
@@ -44,10 +44,4 @@ pub fn gate_rule(reader: &StateReader, repository: &RepositoryId) -> Result<Opti
 /// Whether a gate applies to the repository, in any mode.
 pub fn has_gate(store: &Store, repository: &RepositoryId) -> Result<bool> {
     Ok(gate_of(store, repository)?.is_some())
-}
-
-/// Whether the repository's gate asks for signatures, and is from before format level 15 or cannot be read.
-pub fn has_old_signature_gate(store: &Store, repository: &RepositoryId) -> Result<bool> {
-    let is_old = |gate: Gate| gate.signatures.is_some() && !gate.uses_roles;
-    Ok(gate_of(store, repository)?.is_some_and(|(_, gate)| Gate::read(&gate.text).ok().is_none_or(is_old)))
 }

@@ -96,15 +96,6 @@ const MAX_PARENTS: usize = 256;
 /// expired.
 static STALE_LOG: LogThrottle = LogThrottle::new();
 
-/// Whether signatures that upstream has withdrawn are dropped here, too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Withdrawals {
-    /// Yes, except below a signature gate from before format level 15: it must go on serving what it serves.
-    UnlessGated,
-    /// Yes: an operator has asked for it.
-    Always,
-}
-
 /// Fetches images from upstream registries. Clones share its state.
 #[derive(Clone)]
 pub struct Upstreams(Arc<Inner>);

@@ -27,7 +27,7 @@ use crate::server;
 use crate::shared_run::fetch_by_digest;
 use crate::tag::fetch_attached_tag;
 use crate::withdrawal::{drop_withdrawn, drop_withdrawn_tag};
-use crate::{UpstreamError, UpstreamResult, Upstreams, Withdrawals, log_refresh_error};
+use crate::{UpstreamError, UpstreamResult, Upstreams, log_refresh_error};
 
 const MAX_CONCURRENT_MANIFESTS: usize = 4;
 
@@ -39,16 +39,15 @@ pub async fn refresh_referrers(
     repository: &RepositoryId,
     upstream: &Upstream,
     subject: Digest,
-    withdrawals: Withdrawals,
 ) -> UpstreamResult<()> {
     let upstream = upstream.clone();
     let work = |upstreams: Upstreams, repository| async move {
-        match fetch_referrers(&upstreams, &repository, &upstream, subject, withdrawals).await {
+        match fetch_referrers(&upstreams, &repository, &upstream, subject).await {
             Err(error) if can_do_without(upstreams.store(), &repository, &upstream, &error) => Ok(()),
             fetched => fetched,
         }
     };
-    upstreams.share(repository, Part::Referrers(subject, withdrawals), work).await
+    upstreams.share(repository, Part::Referrers(subject), work).await
 }
 
 /// Returns the time since the referrers of an image were last compared with upstream, and whether the result is still
@@ -81,7 +80,6 @@ async fn fetch_referrers(
     repository: &RepositoryId,
     upstream: &Upstream,
     subject: Digest,
-    withdrawals: Withdrawals,
 ) -> UpstreamResult<()> {
     let server = server::server(upstreams, &repository.registry, upstream).await?;
     // Read first: a referrer that arrives during the request may be newer than the list.
@@ -90,7 +88,7 @@ async fn fetch_referrers(
         server.request(&upstream.repository, server.remote.referrers(&upstream.repository, &subject)).await?;
     if is_complete {
         let withdrawn = known.into_iter().filter(|referrer| !listed.contains(referrer)).collect();
-        drop_withdrawn(upstreams, repository, upstream, subject, withdrawn, withdrawals).await?;
+        drop_withdrawn(upstreams, repository, upstream, subject, withdrawn).await?;
     }
     let missing = missing_manifests(upstreams.store(), repository, &listed).map_err(UpstreamError::from)?;
     let fetches =
@@ -119,7 +117,7 @@ async fn fetch_referrers(
 }
 
 /// Compares everything that is attached to an image or to its platforms with upstream, and drops what upstream has
-/// withdrawn, whatever the gate.
+/// withdrawn.
 #[boxed]
 pub async fn refresh_attachments(
     upstreams: &Upstreams,
@@ -135,12 +133,12 @@ pub async fn refresh_attachments(
         Ok(parts)
     };
     for (part, tags) in read().map_err(UpstreamError::from)? {
-        refresh_referrers(upstreams, repository, upstream, part, Withdrawals::Always).await?;
+        refresh_referrers(upstreams, repository, upstream, part).await?;
         for tag in BTreeSet::from_iter(tags.into_iter().map(|(tag, _)| tag).chain(cosign_tags(&part))) {
             upstreams.forget_missing(repository, upstream, &Reference::Tag(tag.clone()));
             match fetch_attached_tag(upstreams, repository, upstream, &tag).await {
                 Err(error) if error.fault().is_missing() => {
-                    _ = drop_withdrawn_tag(upstreams, repository, upstream, &tag, Withdrawals::Always).await
+                    _ = drop_withdrawn_tag(upstreams, repository, upstream, &tag).await
                 }
                 fetched => unless_absent(fetched)?,
             }

@@ -12,7 +12,7 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use tokio_util::task::TaskTracker;
 
-use crate::{UpstreamError, UpstreamResult, Withdrawals};
+use crate::{UpstreamError, UpstreamResult};
 
 /// What a task fetches for a repository. All tasks of one kind return the same type.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -26,7 +26,7 @@ pub(super) enum Part {
     PendingTag(Tag, Digest),
     /// A platform of an index of which no client chooses one.
     Platform(Digest),
-    Referrers(Digest, Withdrawals),
+    Referrers(Digest),
     WholeImage(Digest),
     TagList,
 }

@@ -11,7 +11,7 @@ use crate::rest::complete_tag;
 use crate::runner::{Resolved, Run};
 use crate::shared_run::{self, Finish, share_refresh, tagged_image};
 use crate::withdrawal::drop_withdrawn_tag;
-use crate::{UpstreamError, UpstreamResult, Upstreams, Withdrawals, missing};
+use crate::{UpstreamError, UpstreamResult, Upstreams, missing};
 
 /// Like [`shared_run::finish`], and starts what follows for a tag.
 pub(super) async fn finish(run: &mut Run<'_>) -> UpstreamResult<Resolved> {
@@ -29,8 +29,7 @@ pub(super) async fn finish(run: &mut Run<'_>) -> UpstreamResult<Resolved> {
             if error.fault().is_missing()
                 && asked_ms.is_some()
                 && upstream.import.is_none()
-                && !drop_withdrawn_tag(upstreams, repository, upstream, tag, Withdrawals::UnlessGated)
-                    .await =>
+                && !drop_withdrawn_tag(upstreams, repository, upstream, tag).await =>
         {
             tracing::warn!(%repository, %tag, "the upstream registry no longer has this tag, or hides it: serving the cached image");
         }

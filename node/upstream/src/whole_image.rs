@@ -32,7 +32,7 @@ use crate::running::Part;
 use crate::shared_run::fetch_by_digest;
 use crate::tag::fetch_attached_tag;
 use crate::watch::look_up_upstream;
-use crate::{REFRESH_TIMEOUT, UpstreamError, UpstreamResult, Upstreams, Withdrawals, upstream_of_image};
+use crate::{REFRESH_TIMEOUT, UpstreamError, UpstreamResult, Upstreams, upstream_of_image};
 
 const MAX_CONCURRENT_MANIFESTS: usize = 4;
 /// Longest pause of a rate limit that a fetch waits for, and how often it does. Some registries allow one manifest a
@@ -277,12 +277,7 @@ async fn complete_part(
                 .await,
         )?;
     }
-    retry(
-        MAX_PAUSES,
-        || refresh_referrers(upstreams, repository, upstream, digest, Withdrawals::UnlessGated),
-        short_pause,
-    )
-    .await
+    retry(MAX_PAUSES, || refresh_referrers(upstreams, repository, upstream, digest), short_pause).await
 }
 
 /// Returns the pause that a rate limit demands, if it is short.

@@ -11,11 +11,10 @@ use proto::upstream::Upstream;
 use store::Store;
 use store::cache_rule::cache_author;
 use store::error::Result;
-use store::gate_settings::has_old_signature_gate;
 use store::image_deletion::{ImageDeletion, delete_planned};
 
 use crate::server;
-use crate::{UpstreamError, UpstreamResult, Upstreams, Withdrawals, log_refresh_error};
+use crate::{UpstreamError, UpstreamResult, Upstreams, log_refresh_error};
 
 /// Drops what is attached by a fallback tag that upstream no longer has. False: it stays, or this is another tag.
 pub(super) async fn drop_withdrawn_tag(
@@ -23,7 +22,6 @@ pub(super) async fn drop_withdrawn_tag(
     repository: &RepositoryId,
     upstream: &Upstream,
     tag: &Tag,
-    withdrawals: Withdrawals,
 ) -> bool {
     let read = || -> Result<_> {
         let reader = upstreams.store().metadata().read_local()?;
@@ -37,8 +35,7 @@ pub(super) async fn drop_withdrawn_tag(
     if server.remote.hides_tag(&upstream.repository, tag).await {
         return false;
     }
-    let dropped =
-        drop_withdrawn(upstreams, repository, upstream, subject, vec![record.digest], withdrawals).await;
+    let dropped = drop_withdrawn(upstreams, repository, upstream, subject, vec![record.digest]).await;
     dropped.inspect_err(|error| log_refresh_error(repository, error)).unwrap_or(false)
 }
 
@@ -50,10 +47,9 @@ pub(super) async fn drop_withdrawn(
     upstream: &Upstream,
     subject: Digest,
     withdrawn: Vec<Digest>,
-    withdrawals: Withdrawals,
 ) -> UpstreamResult<bool> {
-    let plans = plan_withdrawals(upstreams.store(), repository, upstream, &withdrawn, withdrawals)
-        .map_err(UpstreamError::from)?;
+    let plans =
+        plan_withdrawals(upstreams.store(), repository, upstream, &withdrawn).map_err(UpstreamError::from)?;
     if plans.is_empty() || upstream.import.is_some() {
         return Ok(false);
     }
@@ -88,14 +84,8 @@ fn plan_withdrawals(
     repository: &RepositoryId,
     upstream: &Upstream,
     withdrawn: &[Digest],
-    withdrawals: Withdrawals,
 ) -> Result<Vec<ImageDeletion>> {
     let (reader, mut plans) = (store.metadata().read_local()?, Vec::new());
-    if withdrawn.is_empty()
-        || (withdrawals == Withdrawals::UnlessGated && has_old_signature_gate(store, repository)?)
-    {
-        return Ok(plans);
-    }
     for digest in withdrawn {
         // Upstream never had the signatures that the cluster has made.
         let is_own = state::image::image(&reader, repository, digest)?

@@ -71,15 +71,12 @@ pub struct Gates {
 pub struct GateInfo {
     /// Repositories that the gate covers, such as `prod/*`.
     pub pattern: String,
-    /// `scan.unrated` is left out if it is `HIGH`: commands of earlier releases refuse a gate with unknown fields.
+    /// `scan.unrated` is left out if it is `HIGH`.
     pub gate: Gate,
     /// Severity with which findings without one count. `UNDEFINED`: they pass. Absent: the gate does not look at
     /// severities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrated: Option<Severity>,
-    /// Whether the gate is from an earlier release, and asks for no signature of artifacts that contain only JSON.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub passes_unsigned_json: bool,
     /// `gate.all_regions` is left out, like `scan.unrated`.
     #[serde(flatten)]
     pub regions: Regions,

@@ -76,8 +76,6 @@ const ADVICE: &[(ProblemKind, Advice)] = &[
         ReplicaWithoutGate,
         AppliedBy("a_replica_without_the_gate_of_its_source_is_a_problem_until_it_covers_all_regions"),
     ),
-    (GatePassesUnrated, AppliedBy("a_stored_gate_passes_unrated_findings_until_its_operator_decides")),
-    (GatePassesUnsignedJson, AppliedBy("a_stored_gate_passes_unsigned_json_until_it_is_set_again")),
     (FailedSource, AppliedBy("a_source_that_fails_keeps_its_data_and_is_named")),
     (OldAdvisories, AppliedBy("the_advised_download_replaces_old_advisories")),
     (DifferentReleases, SYSTEMCTL),

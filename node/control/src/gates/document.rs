@@ -11,9 +11,6 @@ use serde_json::{Value, json};
 use crate::documents::{Fields, Format, Setting, field, fingerprint};
 use crate::{Error, Result};
 
-/// Member of a compared gate from before format level 15. It stands in place of `uses_roles`, which people do not set.
-const UNSIGNED_JSON: &str = "passes_unsigned_json";
-
 /// Pulls are refused while a gate that applies to them cannot be read.
 impl Setting for Gate {
     const NOUN: &'static str = "gate";
@@ -42,15 +39,7 @@ impl Setting for Gate {
     }
 
     fn compared(&self, _: &DocumentId) -> Value {
-        let mut gate = Gate { uses_roles: false, ..self.clone() };
-        if let Some(scan) = gate.scan.as_mut().filter(|scan| scan.severity.is_some()) {
-            scan.unrated.get_or_insert(Severity::Undefined);
-        }
-        let mut compared = json!(gate);
-        if !self.uses_roles && self.signatures.is_some() {
-            compared[UNSIGNED_JSON] = true.into();
-        }
-        compared
+        json!(Gate { scan: self.scan.map(ScanCondition::with_defaults), uses_roles: false, ..self.clone() })
     }
 
     fn check(&self) -> Result<()> {
@@ -91,7 +80,6 @@ fn exception(value: &Value) -> Option<String> {
 
 /// Returns the gate that an update has made of `present`. Fields that depend on a removed one go with it.
 pub(super) fn updated(present: &Gate, mut patched: Value) -> Result<Gate> {
-    let passes_unsigned_json = patched.as_object_mut().and_then(|members| members.remove(UNSIGNED_JSON));
     if let Some(Value::Object(signatures)) = patched.get_mut("signatures") {
         signatures.entry("needed").or_insert(1.into());
     }
@@ -112,7 +100,6 @@ pub(super) fn updated(present: &Gate, mut patched: Value) -> Result<Gate> {
         }
         gate.signatures.take_if(|signatures| signatures.names().next().is_none());
     }
-    gate.uses_roles = passes_unsigned_json.is_none();
     Ok(gate)
 }
 
@@ -142,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_removed_condition_leaves_none_behind() {
-        let gate = |scan: &Value| json!({"scan": scan, "uses_roles": true});
+        let gate = |scan: &Value| json!({"scan": scan});
         let by_risk = json!({"severity": "UNDEFINED", "only_exploited": true});
         for (before, patched, after) in [
             (json!({"severity": "HIGH", "only_fixed": true}), json!({"only_fixed": true}), Value::Null),
@@ -158,11 +145,13 @@ mod tests {
     }
 
     #[test]
-    fn an_update_keeps_the_meaning_of_a_gate_from_an_earlier_release() {
+    fn a_gate_without_markers_equals_a_new_one_and_is_stored_with_them() {
         let signatures = json!({"needed": 1, "keys": [{"name": "k", "pem": "p"}]});
         let old =
             Gate::read(&json!({"scan": {"severity": "HIGH"}, "signatures": signatures}).to_string()).unwrap();
-        let new = updated(&old, old.compared(&DocumentId::singleton())).unwrap();
-        assert_eq!((new.uses_roles, new.scan.unwrap().unrated), (false, Some(Severity::Undefined)));
+        let compared = old.compared(&DocumentId::singleton());
+        let new = crate::gates::with_defaults(updated(&old, compared.clone()).unwrap()).unwrap();
+        assert_eq!(new.compared(&DocumentId::singleton()), compared);
+        assert_eq!((new.uses_roles, new.scan.unwrap().unrated), (true, Some(Severity::High)));
     }
 }

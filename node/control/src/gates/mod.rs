@@ -23,8 +23,7 @@ use proto::admin::rules::Regions;
 use proto::admin::scan::ScanRequest;
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::digest::Digest;
-use proto::finding::Severity;
-use proto::gate::{Exception, ExceptionTarget, Gate, GateMode, GatePattern};
+use proto::gate::{Exception, ExceptionTarget, Gate, GateMode, GatePattern, ScanCondition};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
@@ -38,8 +37,6 @@ use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::PutRegistryScanningConfiguration;
 pub(crate) const READ_ACTION: Ecr = Ecr::GetRegistryScanningConfiguration;
-/// Unknown is not clean.
-const DEFAULT_UNRATED: Severity = Severity::High;
 const NOT_FOUND: Error = Error::NotFound(
     "there is no gate of this pattern: `shoal gate list` shows all, and those for all regions belong to the default region",
 );
@@ -73,7 +70,7 @@ pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Resu
 pub async fn set(control: &Control, actor: &Actor, mode: Mode, request: NewGate) -> Result<Changed<Gates>> {
     change(control, actor, mode, (request.registry.as_deref(), &request.pattern), &|edit| {
         let exceptions = edit.present.as_ref().map(|gate| gate.exceptions.clone()).unwrap_or_default();
-        Ok(Gate { exceptions, uses_roles: true, ..request.gate.clone() })
+        Ok(Gate { exceptions, ..request.gate.clone() })
     })
     .await
 }
@@ -144,13 +141,14 @@ async fn authorize_change(
     Ok((registry, id))
 }
 
-fn with_defaults(mut gate: Gate) -> Result<Gate> {
+/// A node of level 26 passes more images if `unrated` or `uses_roles` is missing, so both are stored.
+fn with_defaults(gate: Gate) -> Result<Gate> {
     gate.check().map_err(Error::invalid)?;
-    if let Some(scan) = gate.scan.as_mut().filter(|scan| scan.severity.is_some()) {
-        scan.unrated.get_or_insert(DEFAULT_UNRATED);
-    }
-    gate.uses_roles &= gate.signatures.is_some();
-    Ok(gate)
+    Ok(Gate {
+        scan: gate.scan.map(ScanCondition::with_defaults),
+        uses_roles: gate.signatures.is_some(),
+        ..gate
+    })
 }
 
 /// Refuses a gate that would pass images only because the cluster lacks data. Returns a warning if there are no
@@ -175,11 +173,6 @@ async fn check_data(control: &Control, gate: &Gate) -> Result<Option<String>> {
 pub async fn set_unrated(control: &Control, actor: &Actor, request: UnratedRequest) -> Result<Gates> {
     let (registry, id) =
         authorize_change(control, actor, request.registry.as_deref(), &request.pattern).await?;
-
-    // From now on, the gate refuses all images if its data is missing.
-    if let Some(stored) = control.documents(actor, &registry).find::<Gate>(&id).await? {
-        check_data(control, &stored.value).await?;
-    }
     let change = |gate: Option<Gate>| {
         let mut gate = gate.ok_or(NOT_FOUND)?;
         let scan = gate.scan.as_mut().filter(|scan| scan.severity.is_some());
@@ -290,17 +283,15 @@ fn gate_id(pattern: &str) -> Result<DocumentId> {
 /// `None`: only a newer release can read the gate.
 pub(crate) fn gate_info(rule: &PatternRule) -> Option<GateInfo> {
     let mut gate = Gate::read(&rule.record.text).ok()?;
-    let unrated = gate.scan.as_mut().filter(|scan| scan.severity.is_some()).map(|scan| {
-        scan.unrated
-            .take_if(|unrated| *unrated == DEFAULT_UNRATED)
-            .or(scan.unrated)
-            .unwrap_or(Severity::Undefined)
-    });
-    // Commands of earlier releases refuse a gate with unknown fields.
-    let passes_unsigned_json = !std::mem::take(&mut gate.uses_roles) && gate.signatures.is_some();
+    let unrated =
+        gate.scan.filter(|scan| scan.severity.is_some()).and_then(|scan| scan.with_defaults().unrated);
+    if let Some(scan) = &mut gate.scan {
+        scan.unrated.take_if(|unrated| *unrated == ScanCondition::DEFAULT_UNRATED);
+    }
+    gate.uses_roles = false;
     let regions = Regions::new(&rule.registry, std::mem::take(&mut gate.all_regions));
     let (pattern, changed_ms) = (rule.pattern.to_string(), rule.record.changed_ms);
-    Some(GateInfo { pattern, gate, unrated, passes_unsigned_json, regions, changed_ms })
+    Some(GateInfo { pattern, gate, unrated, regions, changed_ms })
 }
 
 /// Includes the gates of the default region that cover all.

@@ -11,7 +11,6 @@ use gates::scan::advisory_store::{advisories, advisories_digest, advisories_time
 use macros::boxed;
 use proto::advisory_source::Feed;
 use proto::gate::{Gate, GateMode, MAX_GATES};
-use proto::identity::RegistryId;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use store::RegistryError;
 
@@ -48,33 +47,20 @@ impl PeriodicTask for AdvisoryLoader {
     }
 }
 
-/// Returns the gates that are in use, each with its registry, unless that is the default one, and its pattern.
-fn gates_in_use(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, String, Gate)>, RegistryError> {
+/// Returns the gates that are in use and have a condition on scans.
+pub(crate) fn scan_gates(reader: &StateReader) -> Result<Vec<ScanGate>, RegistryError> {
     let (default, mut gates) = (state::cluster::cluster(reader)?.map(|cluster| cluster.registry), Vec::new());
     for registry in state::document::registries(reader)? {
         for (id, document) in
             state::document::documents(reader, &registry, RegistryDocument::Gate, None, MAX_GATES)?.items
         {
             let gate = Gate::read(&document.text).ok().filter(|gate| gate.mode != GateMode::Off);
+            let Some(condition) = gate.and_then(|gate| gate.scan) else { continue };
             let registry = Some(registry.clone()).filter(|registry| Some(registry) != default.as_ref());
-            gates.extend(gate.map(|gate| (registry, id.to_string(), gate)));
+            gates.push(ScanGate { registry, pattern: id.to_string(), condition });
         }
     }
     Ok(gates)
-}
-
-/// Returns the gates that are in use and have a condition on scans.
-pub(crate) fn scan_gates(reader: &StateReader) -> Result<Vec<ScanGate>, RegistryError> {
-    let gates = gates_in_use(reader)?.into_iter();
-    Ok(gates
-        .filter_map(|(registry, pattern, gate)| Some(ScanGate { registry, pattern, condition: gate.scan? }))
-        .collect())
-}
-
-fn old_signature_gates(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, String)>, RegistryError> {
-    let old =
-        gates_in_use(reader)?.into_iter().filter(|(.., gate)| gate.signatures.is_some() && !gate.uses_roles);
-    Ok(old.map(|(registry, pattern, _)| (registry, pattern)).collect())
 }
 
 pub(crate) fn scanning_facts(gates: &Gates, reader: &StateReader) -> Result<ScanningFacts, RegistryError> {
@@ -89,7 +75,6 @@ pub(crate) fn scanning_facts(gates: &Gates, reader: &StateReader) -> Result<Scan
         has_updates: updates.is_some(),
         failed_sources: updates.map(|(updates, _)| updates.failed_sources()).unwrap_or_default(),
         gates: scan_gates(reader)?,
-        old_signature_gates: old_signature_gates(reader)?,
         ungated_replicas: replicas,
     })
 }

@@ -7,7 +7,7 @@ use member::authority::edge::CutOff;
 use proto::digest::Digest;
 use store::ReferrerRow;
 use upstream::referrers::{referrers_age, refresh_referrers};
-use upstream::{Freshness, Upstreams, Withdrawals, revalidate, upstream_of_image};
+use upstream::{Freshness, Upstreams, revalidate, upstream_of_image};
 
 use super::{Answer, Checked, Fetcher, Forward, ImageError, Route, fetcher, may_fetch};
 
@@ -54,8 +54,7 @@ pub async fn referrers(
                 .await?
                 .0
                 .is_empty();
-        let refresh =
-            || refresh_referrers(upstreams, repository, &upstream, subject, Withdrawals::UnlessGated);
+        let refresh = || refresh_referrers(upstreams, repository, &upstream, subject);
         match fetcher(upstreams.store(), repository, route)? {
             Fetcher::ThisNode if is_cached => freshness = revalidate(repository, age, refresh()).await,
             Fetcher::ThisNode => refresh().await.map_err(ImageError::of_upstream(&upstream))?,

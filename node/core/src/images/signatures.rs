@@ -24,7 +24,7 @@ use store::pull::read_manifest;
 use upstream::read::fetch_tag;
 use upstream::referrers::refresh_referrers;
 use upstream::rest::fetch_layers;
-use upstream::{UpstreamError, Upstreams, Withdrawals};
+use upstream::{UpstreamError, Upstreams};
 
 const MAX_CONCURRENT_SIGNATURES: usize = 4;
 /// Largest artifact for whose layers a client waits, in bytes. BuildKit allows attestations of 40 MiB.
@@ -41,7 +41,7 @@ pub async fn fetch_signatures(
     upstream: &Upstream,
     image: &Digest,
 ) -> Result<(), Arc<UpstreamError>> {
-    refresh_referrers(upstreams, repository, upstream, *image, Withdrawals::UnlessGated).await?;
+    refresh_referrers(upstreams, repository, upstream, *image).await?;
     if let Ok(tag) = cosign::signature_tag(image).parse() {
         match fetch_tag(upstreams, repository, upstream, &tag).await {
             Err(error) if error.fault().is_missing() => {}

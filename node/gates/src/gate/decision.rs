@@ -164,9 +164,7 @@ pub(super) fn decide(gate: &Gate, input: &GateInput, today: Day) -> Vec<Reason> 
         }
     }
     if let Some(condition) = &gate.scan {
-        // Gates from before format level 11 keep their decision, so that an upgrade stops no deployment.
-        let missing =
-            input.missing_data.filter(|_| condition.unrated.is_some() && gate.fail == FailMode::Closed);
+        let missing = input.missing_data.filter(|_| gate.fail == FailMode::Closed);
         let missing = missing.filter(|_| input.scans.iter().any(|(image, _)| !is_excepted(image)));
         reasons.extend(missing.map(|data| Reason::NoScanResult(format!("the cluster does not have {data}"))));
         for (_, scan) in input.scans.iter().filter(|(image, _)| !is_excepted(image)) {
@@ -261,7 +259,7 @@ fn is_refused(condition: &ScanCondition, finding: &Finding) -> bool {
     else {
         return false;
     };
-    let unrated = unrated.unwrap_or(Severity::Undefined);
+    let unrated = unrated.unwrap_or(ScanCondition::DEFAULT_UNRATED);
     let severity = if finding.severity == Severity::Undefined { unrated } else { finding.severity };
     let is_likely = min_epss.is_some_and(|least| {
         finding.epss.map_or(unrated != Severity::Undefined, |epss| epss.probability >= least.get())

@@ -220,10 +220,11 @@ fn an_unrated_finding_counts_as_the_gate_says() {
     let unrated = |report: &mut Report| report.findings[0].severity = Severity::Undefined;
     let refused = ["CVE-1 (unrated) in libssl3 3.0.1"];
     assert_eq!(reasons("{'scan':{'severity':'HIGH','unrated':'HIGH'}}", unrated), refused);
+    assert_eq!(reasons("{'scan':{'severity':'HIGH'}}", unrated), refused);
     for passing in [
         "'severity':'CRITICAL','unrated':'HIGH'",
         "'severity':'LOW','unrated':'UNDEFINED'",
-        "'severity':'LOW'",
+        "'severity':'CRITICAL'",
     ] {
         assert_eq!(reasons(&format!("{{'scan':{{{passing}}}}}"), unrated), [""; 0], "{passing}");
     }
@@ -259,15 +260,14 @@ fn each_ecosystem_of_the_image_must_be_current() {
 }
 
 #[test]
-fn a_gate_whose_data_is_lost_refuses_unless_it_is_old_or_fails_open() {
+fn a_gate_whose_data_is_lost_refuses_unless_it_fails_open() {
     let input = GateInput {
         missing_data: Some("the list"),
         ..facts(ScanResult::Report(Arc::new(report(Vec::new()))))
     };
     let decide = |gate: &str| decide(&Gate::read(&gate.replace('\'', "\"")).unwrap(), &input, day(TODAY));
     let missing = Reason::NoScanResult("the cluster does not have the list".to_owned());
-    assert_eq!(decide("{'scan':{'severity':'LOW','only_exploited':true,'unrated':'HIGH'}}"), [missing]);
-    assert_eq!(decide("{'scan':{'severity':'LOW','only_exploited':true}}"), []);
+    assert_eq!(decide("{'scan':{'severity':'LOW','only_exploited':true}}"), [missing]);
     assert_eq!(
         decide("{'fail':'open','scan':{'severity':'LOW','only_exploited':true,'unrated':'HIGH'}}"),
         []

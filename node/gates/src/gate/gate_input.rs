@@ -10,7 +10,6 @@ use macros::boxed;
 use proto::digest::Digest;
 use proto::gate::{Gate, SignatureCondition, TrustedKey};
 use proto::manifest::Manifest;
-use proto::role::Role;
 use runtime::telemetry::log::error_chain;
 use store::error::{RegistryError, Result};
 use store::pull::read_whole;
@@ -25,7 +24,7 @@ use crate::Gates;
 use crate::scan::advisory_store::advisories;
 use crate::scan::can_run;
 use crate::scan::layer::read_start;
-use crate::scan::runnable::{LayerContent, Runs, is_typed_as_file_system};
+use crate::scan::runnable::{Runs, is_document};
 
 /// Maximum time for the scan results of all images together.
 const SCAN_RESULT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -56,7 +55,7 @@ pub(super) async fn collect(
 ) -> Result<Option<CollectedInput>> {
     let mut reader = ImageReader::new(gates, repository);
     let mut input = GateInput { digests: related.digests.clone(), ..GateInput::default() };
-    let mut is_exempt = gate.signatures.is_some() && (related.is_attached || !gate.uses_roles);
+    let mut is_exempt = gate.signatures.is_some() && related.is_attached;
     let mut unscanned = Vec::new();
     for image in &contents.images {
         // The rest decides nothing, and an edge that is cut off may lack its layers.
@@ -65,7 +64,7 @@ pub(super) async fn collect(
         }
         let stored = stored_manifest(gates.store(), repository, &image.digest)?;
         let manifest = stored.ok_or(RegistryError::Unexpected)?.parse()?;
-        is_exempt = is_exempt && reader.has_only_documents(&manifest, related.role).await?;
+        is_exempt = is_exempt && reader.has_only_documents(&manifest).await?;
         if is_exempt || gate.scan.is_none() || !reader.may_run(&manifest).await? {
             continue;
         }
@@ -173,27 +172,23 @@ impl<'a> ImageReader<'a> {
         Ok(runs != Some(false))
     }
 
-    /// Whether all blobs are text. `role` is that of the manifest that is pulled.
-    async fn has_only_documents(&mut self, manifest: &Manifest, role: Role) -> Result<bool> {
+    /// Whether all blobs are text.
+    async fn has_only_documents(&mut self, manifest: &Manifest) -> Result<bool> {
         let layers = manifest.blobs.get(1..).unwrap_or_default();
-        // Only gates from before format level 15 exempt an image, and only for JSON that is not typed as a file system.
-        let widest = if role == Role::Image { LayerContent::Json } else { LayerContent::Text };
-        if Runs::of(manifest) == Runs::Always
-            || (role == Role::Image && layers.iter().any(is_typed_as_file_system))
-        {
+        if Runs::of(manifest) == Runs::Always {
             return Ok(false);
         }
         for layer in layers {
             let start = read_start(self.gates.store(), self.repository, &layer.digest).await?;
             self.is_cacheable &= start.is_some();
-            if start.is_none_or(|start| LayerContent::of(&start) > widest) {
+            if start.is_none_or(|start| !is_document(&start)) {
                 return Ok(false);
             }
         }
         // The configuration could be the layer of a refused image. A cache may not have fetched it.
         let Some(configuration) = manifest.blobs.first() else { return Ok(true) };
         let start = read_start(self.gates.store(), self.repository, &configuration.digest).await?;
-        Ok(start.is_none_or(|start| LayerContent::of(&start) <= LayerContent::Text))
+        Ok(start.is_none_or(|start| is_document(&start)))
     }
 
     /// Checks which of `signatures` are about one of `digests`.

@@ -49,7 +49,6 @@ pub(super) struct Contents {
 /// Further facts about a manifest in its repository. They change only with an event, or when a VEX document gets a layer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Related {
-    pub(super) role: Role,
     /// Whether it describes another manifest, by its subject or its types, and has no tag of its own. An index that lists
     /// it, or once did, changes nothing about this.
     pub(super) is_attached: bool,
@@ -152,7 +151,7 @@ impl Related {
             && (named_subjects > 0
                 || state::image::is_typed(reader, repository, &contents.digest)?
                 || state::image::is_list(reader, repository, &contents.digest)?);
-        Ok(Self { role, is_attached, digests, signatures, vex_documents: documents, vex_tags: tags })
+        Ok(Self { is_attached, digests, signatures, vex_documents: documents, vex_tags: tags })
     }
 }
 

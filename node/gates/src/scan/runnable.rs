@@ -69,7 +69,7 @@ impl BlobTest {
     /// `start` has the first [`START_SIZE`] bytes of the blob.
     pub(crate) fn passes(self, start: &[u8]) -> bool {
         match self {
-            Self::MayUnpack => LayerContent::of(start) == LayerContent::Other,
+            Self::MayUnpack => !is_document(start),
             // Go compares the names of members without their case, and reads some texts that are invalid here.
             Self::MayHaveRootfs => match serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(start) {
                 Ok(members) => members.keys().any(|name| name.to_uppercase() == "ROOTFS"),
@@ -87,35 +87,16 @@ pub(crate) fn is_typed_as_file_system(layer: &Descriptor) -> bool {
         || layer.media_type.starts_with("application/vnd.docker.image.rootfs.")
 }
 
-/// Each kind is also one of those after it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LayerContent {
-    Json,
-    /// UTF-8 without control characters, such as an SBOM in XML or in the text format of SPDX.
-    Text,
-    Other,
-}
-
-impl LayerContent {
-    /// `start` has the first [`START_SIZE`] bytes of the layer, so it can end inside a value or a character.
-    pub(crate) fn of(start: &[u8]) -> Self {
-        let is_cut = start.len() >= START_SIZE;
-        let is_plain = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
-        let is_utf8 = str::from_utf8(start).err().is_none_or(|error| is_cut && error.error_len().is_none());
-        // Of the compressions that runtimes know, only bzip2 begins with text.
-        if is_tar(start) || start.starts_with(b"BZh") {
-            Self::Other
-        } else if serde_json::from_slice::<IgnoredAny>(start)
-            .err()
-            .is_none_or(|error| is_cut && error.is_eof())
-        {
-            Self::Json
-        } else if is_utf8 && start.iter().all(is_plain) {
-            Self::Text
-        } else {
-            Self::Other
-        }
-    }
+/// Whether a layer is JSON, or UTF-8 without control characters, such as an SBOM in XML or in the text format of SPDX.
+/// `start` has its first [`START_SIZE`] bytes, so it can end inside a value or a character.
+pub(crate) fn is_document(start: &[u8]) -> bool {
+    let is_cut = start.len() >= START_SIZE;
+    let is_plain = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
+    let is_utf8 = str::from_utf8(start).err().is_none_or(|error| is_cut && error.error_len().is_none());
+    let is_json =
+        serde_json::from_slice::<IgnoredAny>(start).err().is_none_or(|error| is_cut && error.is_eof());
+    // Of the compressions that runtimes know, only bzip2 begins with text.
+    !is_tar(start) && !start.starts_with(b"BZh") && (is_json || (is_utf8 && start.iter().all(is_plain)))
 }
 
 /// Whether the content begins with a header whose checksum is right. An archive needs neither a magic number nor a zero
@@ -150,21 +131,21 @@ mod tests {
 
     #[test]
     fn documents_are_json_or_text_that_no_client_can_unpack() {
-        let cases: [(&[u8], LayerContent); 11] = [
-            (b"{}", LayerContent::Json),
-            (b"SPDXVersion: SPDX-2.3\r\n", LayerContent::Text),
-            ("\u{feff}<bom>\tü</bom>".as_bytes(), LayerContent::Text),
-            (&[b'a'; 2000], LayerContent::Text),
-            (b"\x1f\x8b\x08", LayerContent::Other),
-            (b"BZh91AY&SY", LayerContent::Other),
-            (b"{\"a\": [", LayerContent::Text),
-            (&[b"{\"a\": \"".as_slice(), &[b'a'; START_SIZE]].concat()[..START_SIZE], LayerContent::Json),
-            (&"€".repeat(START_SIZE).into_bytes()[..START_SIZE], LayerContent::Text),
-            (b"a\0b", LayerContent::Other),
-            (&archive_as_text(), LayerContent::Other),
+        let cases: [(&[u8], bool); 11] = [
+            (b"{}", true),
+            (b"SPDXVersion: SPDX-2.3\r\n", true),
+            ("\u{feff}<bom>\tü</bom>".as_bytes(), true),
+            (&[b'a'; 2000], true),
+            (b"\x1f\x8b\x08", false),
+            (b"BZh91AY&SY", false),
+            (b"{\"a\": [", true),
+            (&[b"{\"a\": \"".as_slice(), &[b'a'; START_SIZE]].concat()[..START_SIZE], true),
+            (&"€".repeat(START_SIZE).into_bytes()[..START_SIZE], true),
+            (b"a\0b", false),
+            (&archive_as_text(), false),
         ];
         for (content, expected) in cases {
-            assert_eq!(LayerContent::of(content), expected, "{}", content.escape_ascii());
+            assert_eq!(is_document(content), expected, "{}", content.escape_ascii());
         }
     }
 

@@ -226,15 +226,6 @@ pub enum ProblemKind {
     /// Let the gate cover all regions with `shoal gate update PATTERN --all-regions`. Or set the same gate in the
     /// replica.
     ReplicaWithoutGate,
-    /// A gate does not say how findings without a severity count, so it lets them pass.
-    ///
-    /// Count them as high with `shoal gate unrated PATTERN high`. To keep letting them pass, write `ignore` instead.
-    GatePassesUnrated,
-    /// A gate requires signatures, but not of artifacts that contain only JSON. Unsigned settings or policies can be
-    /// pulled.
-    ///
-    /// Sign such artifacts. Then repeat `shoal gate set` with the conditions that `shoal gate list` shows.
-    GatePassesUnsignedJson,
     /// The last update of a source of vulnerability data failed. Scans use its earlier data, if there are any.
     ///
     /// The cluster tries again by itself. `shoal vulndb update` tries at once.
@@ -251,7 +242,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 45] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -294,8 +285,6 @@ impl ProblemKind {
         Self::PasswordExpires,
         Self::GateWithoutData,
         Self::ReplicaWithoutGate,
-        Self::GatePassesUnrated,
-        Self::GatePassesUnsignedJson,
         Self::FailedSource,
         Self::OldAdvisories,
         Self::DifferentReleases,
@@ -312,8 +301,6 @@ impl ProblemKind {
             | Self::RobotExpires
             | Self::PasswordExpires
             | Self::ReplicaWithoutGate
-            | Self::GatePassesUnrated
-            | Self::GatePassesUnsignedJson
             | Self::DifferentReleases => Health::Healthy,
             _ => Health::Degraded,
         }
@@ -364,8 +351,6 @@ impl ProblemKind {
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",
             Self::ReplicaWithoutGate => "replica-without-gate",
-            Self::GatePassesUnrated => "gate-passes-unrated",
-            Self::GatePassesUnsignedJson => "gate-passes-unsigned-json",
             Self::FailedSource => "failed-source",
             Self::OldAdvisories => "old-advisories",
             Self::DifferentReleases => "different-releases",

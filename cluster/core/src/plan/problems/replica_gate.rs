@@ -1,6 +1,6 @@
 //! Finds replicas that serve what a gate refuses at their source.
 
-use proto::gate::{Gate, GateMode};
+use proto::gate::{Gate, GateMode, ScanCondition};
 use proto::identity::RegistryId;
 use proto::replication::{ReplicatedChanges, ReplicationRules};
 use proto::settings::{DocumentId, matches_wildcards};
@@ -62,8 +62,9 @@ fn is_missing((pattern, gate): (&str, &Gate), prefix: &str, there: &[(&str, &Gat
     let stands_in = |(other_pattern, other): &(&str, &Gate)| {
         let is_wider =
             [pattern, &format!("{prefix}*")].iter().any(|own| matches_wildcards(other_pattern, own));
-        let is_alike = (other.mode, other.fail, &other.scan, &other.signatures)
-            == (gate.mode, gate.fail, &gate.scan, &gate.signatures);
+        let is_alike = (other.mode, other.fail, &other.signatures)
+            == (gate.mode, gate.fail, &gate.signatures)
+            && other.scan.map(ScanCondition::with_defaults) == gate.scan.map(ScanCondition::with_defaults);
         *other_pattern == pattern || (is_wider && is_alike)
     };
     gate.mode == GateMode::Enforce && overlaps && !there.iter().any(stands_in)
@@ -99,7 +100,8 @@ impl UngatedReplica {
 
 #[cfg(test)]
 mod tests {
-    use proto::gate::{ScanCondition, SignatureCondition};
+    use proto::finding::Severity;
+    use proto::gate::SignatureCondition;
 
     use super::*;
 
@@ -133,5 +135,10 @@ mod tests {
             );
         }
         assert!(!is_missing(("prod/*", &warns), "", &[]));
+        let [by_default, as_high] = [None, Some(Severity::High)].map(|unrated| {
+            let scan = ScanCondition { severity: Some(Severity::Low), unrated, ..ScanCondition::default() };
+            Gate { scan: Some(scan), ..Gate::default() }
+        });
+        assert!(!is_missing(("prod/*", &by_default), "", &[("*", &as_high)]));
     }
 }

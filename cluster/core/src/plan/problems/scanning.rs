@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use proto::advisory_source::Feed;
-use proto::finding::Severity;
 use proto::gate::ScanCondition;
 use proto::identity::RegistryId;
 
@@ -25,9 +24,6 @@ pub struct ScanningFacts {
     pub has_updates: bool,
     pub failed_sources: Vec<FailedSource>,
     pub gates: Vec<ScanGate>,
-    /// Gates in use that ask for signatures and are from before format level 15: their registries, unless it is the
-    /// default one, and their patterns. Empty while the cluster has an older level.
-    pub old_signature_gates: Vec<(Option<RegistryId>, String)>,
     pub ungated_replicas: Vec<UngatedReplica>,
 }
 
@@ -58,27 +54,14 @@ impl ScanGate {
 
 pub(super) fn scanning_problems(facts: &ScanningFacts, now_ms: u64) -> Vec<Problem> {
     let without_data = facts.gates.iter().filter_map(|gate| gate_without_data(gate, facts)).take(MAX_GATES);
-    let unrated = facts.gates.iter().filter_map(gate_passes_unrated).take(MAX_GATES);
     let failed = facts.failed_sources.iter().map(failed_source);
-    let unsigned = facts.old_signature_gates.iter().map(gate_passes_unsigned_json).take(MAX_GATES);
     let replicas = facts.ungated_replicas.iter().map(UngatedReplica::problem).take(MAX_GATES);
-    without_data
-        .chain(replicas)
-        .chain(unrated)
-        .chain(unsigned)
-        .chain(failed)
-        .chain(old_advisories(facts, now_ms))
-        .collect()
-}
-
-/// Returns the option that a command needs for a registry other than the default one.
-fn registry_option(registry: Option<&RegistryId>) -> String {
-    registry.map(|registry| format!(" --registry {registry}")).unwrap_or_default()
+    without_data.chain(replicas).chain(failed).chain(old_advisories(facts, now_ms)).collect()
 }
 
 /// Returns the remedy and the command that bring new data. `registry` is the one whose images need them.
 fn update_advice(facts: &ScanningFacts, registry: Option<&RegistryId>) -> (String, String) {
-    let registry = registry_option(registry);
+    let registry = registry.map(|registry| format!(" --registry {registry}")).unwrap_or_default();
     let (remedy, command) = if facts.has_updates {
         ("See which source is missing or behind:", "shoal vulndb status".to_owned())
     } else {
@@ -117,14 +100,11 @@ fn failed_source(source: &FailedSource) -> Problem {
 }
 
 fn gate_without_data(gate: &ScanGate, facts: &ScanningFacts) -> Option<Problem> {
-    const REFUSES_ALL: &str = "It refuses all images. With --fail-open, it lets vulnerable ones pass.";
-    let (missing, effect) = if facts.advisories_ms.is_none() {
-        ("advisories", REFUSES_ALL)
+    let missing = if facts.advisories_ms.is_none() {
+        "advisories"
     } else {
         let feeds = facts.feeds.as_ref()?;
-        let missing = gate.condition.missing_data(|feed| feeds.contains(&feed))?;
-        let is_old = gate.condition.unrated.is_none();
-        (missing, if is_old { "It lets exploited vulnerabilities pass." } else { REFUSES_ALL })
+        gate.condition.missing_data(|feed| feeds.contains(&feed))?
     };
     let (remedy, command) = update_advice(facts, gate.registry.as_ref());
     Some(Problem {
@@ -132,47 +112,16 @@ fn gate_without_data(gate: &ScanGate, facts: &ScanningFacts) -> Option<Problem> 
         subject: Some(gate.name()),
         since_ms: None,
         summary: format!("the gate {} needs {missing}, which the cluster does not have", gate.name()),
-        effect: effect.to_owned(),
+        effect: "It refuses all images. With --fail-open, it lets vulnerable ones pass.".to_owned(),
         remedy,
         command,
     })
 }
 
-/// Names a gate from before format level 11 if a new gate with its conditions would refuse more.
-fn gate_passes_unrated(gate: &ScanGate) -> Option<Problem> {
-    let ScanCondition { severity, unrated, only_exploited, .. } = gate.condition;
-    // An exploited vulnerability is never unrated.
-    let would_refuse =
-        severity.is_some_and(|least| (Severity::Informational..=Severity::High).contains(&least));
-    let registry = registry_option(gate.registry.as_ref());
-    (unrated.is_none() && would_refuse && !only_exploited).then(|| Problem {
-        kind: ProblemKind::GatePassesUnrated,
-        subject: Some(gate.name()),
-        since_ms: None,
-        summary: format!("the gate {} does not say how findings without a severity count", gate.name()),
-        effect: "It lets them pass, as in earlier releases.".to_owned(),
-        remedy: "Count them as high, or keep this decision with `ignore`:".to_owned(),
-        command: format!("shoal gate unrated '{}' high{registry}", gate.pattern),
-    })
-}
-
-fn gate_passes_unsigned_json((registry, pattern): &(Option<RegistryId>, String)) -> Problem {
-    let name = registry.as_ref().map_or(pattern.clone(), |registry| format!("{pattern} of {registry}"));
-    let registry = registry_option(registry.as_ref());
-    Problem {
-        kind: ProblemKind::GatePassesUnsignedJson,
-        summary: format!("the gate {name} asks for no signature of artifacts that contain only JSON"),
-        subject: Some(name),
-        since_ms: None,
-        effect: "Unsigned settings or policies can be pulled, as in earlier releases.".to_owned(),
-        remedy: "Sign such artifacts, then repeat `shoal gate set` with the conditions that this shows:"
-            .to_owned(),
-        command: format!("shoal gate list{registry}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use proto::finding::Severity;
+
     use super::*;
 
     fn problems(condition: ScanCondition, feeds: Option<&[Feed]>) -> Vec<(ProblemKind, String)> {
@@ -190,14 +139,5 @@ mod tests {
         assert_eq!(problems(exploited, Some(&[Feed::Epss])), expected);
         assert_eq!(problems(exploited, Some(&[Feed::Kev])), []);
         assert_eq!(problems(exploited, None), []);
-    }
-
-    #[test]
-    fn an_old_gate_is_named_until_it_says_how_unrated_findings_count() {
-        let old = ScanCondition { severity: Some(Severity::High), ..Default::default() };
-        let expected = [(ProblemKind::GatePassesUnrated, "shoal gate unrated 'prod/*' high".to_owned())];
-        assert_eq!(problems(old, None), expected);
-        assert_eq!(problems(ScanCondition { unrated: Some(Severity::Undefined), ..old }, None), []);
-        assert_eq!(problems(ScanCondition { severity: Some(Severity::Critical), ..old }, None), []);
     }
 }
