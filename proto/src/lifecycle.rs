@@ -41,7 +41,6 @@ pub const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LifecyclePolicy {
     rules: Vec<Rule>,
-    uses_roles: bool,
     has_extensions: bool,
 }
 
@@ -66,20 +65,9 @@ impl LifecyclePolicy {
         &self.rules
     }
 
-    /// Whether images count whose only tags name their own digest. Policies from before format level 15 skip them.
-    pub fn uses_roles(&self) -> bool {
-        self.uses_roles
-    }
-
     /// Whether ECR would refuse the policy. Such a policy has the same meaning in a strict registry.
     pub fn has_extensions(&self) -> bool {
         self.has_extensions
-    }
-
-    /// Gives a stored policy the meaning that it had when it was set.
-    #[must_use]
-    pub fn with_roles(self, uses_roles: bool) -> Self {
-        Self { uses_roles, ..self }
     }
 }
 

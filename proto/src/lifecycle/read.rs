@@ -51,7 +51,7 @@ impl LifecyclePolicy {
             rules.iter().map(|value| rule(value, extensions)).collect::<Result<_, _>>()?;
         rules.sort_by_key(|rule| rule.priority);
         rule_conflicts::check(&rules)?;
-        Ok(Self { rules, uses_roles: true, has_extensions })
+        Ok(Self { rules, has_extensions })
     }
 }
 

@@ -24,7 +24,6 @@ use proto::lifecycle::{
     Action, Count, LifecyclePolicy, Rule, Selection, StorageClass, TagPattern, TagStatus,
 };
 use proto::name::Tag;
-use proto::referrer::is_fallback_tag_of;
 use proto::role::Role;
 
 use crate::key::RepositoryId;
@@ -201,8 +200,6 @@ pub enum LifecycleDecision {
     Referrer { subject: Digest },
     /// A rule acts on the image when its subjects are due, too.
     DueWithSubject { priority: u32, action: Action, subject: Digest },
-    /// Its only tags name its own digest, and the policy is from before such images counted.
-    OwnDigestTag,
     /// No rule selects the image.
     Unselected,
 }
@@ -235,13 +232,6 @@ impl LifecycleImage {
     /// level 15, a manifest with several subjects was an image, so each earlier rule that selected it shielded it.
     fn is_also_judged_alone(&self) -> bool {
         self.is_dependent() || (!self.subjects.is_empty() && self.named_subjects > 1)
-    }
-
-    /// Whether all its tags name its own digest, as those of some mirroring tools do.
-    fn has_only_own_digest_tags(&self) -> bool {
-        self.named_subjects == 0
-            && !self.tags.is_empty()
-            && self.tags.iter().all(|tag| is_fallback_tag_of(tag, &self.digest))
     }
 
     /// Returns 0 for ordinary images, 1 for images with a subject, and 2 for the rest. An image is displaced only by those
@@ -327,9 +317,7 @@ pub fn evaluate(
     now_ms: u64,
     log_ms: u64,
 ) -> Vec<LifecycleDecision> {
-    let is_skipped = |image: &LifecycleImage| !policy.uses_roles() && image.has_only_own_digest_tags();
-    let is_attached: Vec<bool> =
-        images.iter().map(|image| !image.subjects.is_empty() || is_skipped(image)).collect();
+    let is_attached: Vec<bool> = images.iter().map(|image| !image.subjects.is_empty()).collect();
     // Newest first. The digest decides between equal times, so that the order is always the same.
     let mut newest_first: Vec<usize> = (0..images.len()).collect();
     newest_first.sort_by_key(|index| (Reverse(images[*index].in_class_since_ms()), images[*index].digest));
@@ -355,9 +343,7 @@ pub fn evaluate(
         }
     }
     let conclude = |(index, image): (usize, &LifecycleImage)| {
-        use LifecycleDecision::{
-            Due, DueWithSubject, OwnDigestTag, Protected, Referrer, Undated, Unselected,
-        };
+        use LifecycleDecision::{Due, DueWithSubject, Protected, Referrer, Undated, Unselected};
         let undecided = if image.state.is_undated { Undated } else { Unselected };
         let direct = match decisions[index] {
             Some(decision) if image.is_also_judged_alone() => confirmed(decision, alone[index]),
@@ -377,7 +363,6 @@ pub fn evaluate(
             },
             (Some(decision), ..) => decision,
             (None, _, Some(subject)) => Referrer { subject },
-            (None, ..) if is_skipped(image) => OwnDigestTag,
             (None, ..) => undecided,
         }
     };

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use proto::digest::Algorithm;
 use proto::image_manifests::is_own_tag;
 use proto::policy::Extensions;
+use proto::referrer::is_fallback_tag_of;
 
 use super::*;
 
@@ -351,6 +352,13 @@ fn images_age_although_a_clock_was_ahead_when_they_were_pushed() {
     let decisions = evaluate(&policy(&[rule(1, ANY, &pushed(14), EXPIRE)]), &images, ago(0), log_ms);
     let due: BTreeSet<Digest> = due(&images, &decisions).iter().map(|due| due.image.digest).collect();
     assert_eq!(due, BTreeSet::from(["long before", "meanwhile"].map(digest)));
+}
+
+#[test]
+fn an_image_whose_only_tag_is_its_digest_is_judged() {
+    let tag = format!("sha256-{}", digest("a").hex());
+    let images = [("a", image("a", &[&tag], 9))];
+    assert_eq!(acted_on(&[rule(1, ANY, &pushed(1), EXPIRE)], &images), set(&["a by 1"]));
 }
 
 #[test]

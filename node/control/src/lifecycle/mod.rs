@@ -245,11 +245,6 @@ fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
         LifecycleDecision::DueWithSubject { priority, subject, .. } => {
             (Some(*priority), format!("it refers to {subject}, which stays"))
         }
-        LifecycleDecision::OwnDigestTag => (
-            None,
-            "its only tag names its own digest: rules apply to it after the next `shoal lifecycle set`"
-                .to_owned(),
-        ),
         LifecycleDecision::Unselected => (None, "no rule selects it".to_owned()),
     }
 }

@@ -44,9 +44,8 @@ pub(crate) async fn report_pulls_for_plan(store: &Store) {
     }
 }
 
-/// Reads a stored policy, with the meaning that it had when it was set.
 pub(crate) fn stored_policy(document: &DocumentRecord) -> Result<LifecyclePolicy, LifecyclePolicyError> {
-    Ok(LifecyclePolicy::parse(&document.text, Extensions::Allowed)?.with_roles(document.uses_roles))
+    LifecyclePolicy::parse(&document.text, Extensions::Allowed)
 }
 
 /// Decisions of a policy about the images of a repository.

@@ -45,9 +45,6 @@ struct Preview {
     /// Id of the request that started the preview, so that each preview is unique.
     by: String,
     policy: String,
-    /// Whether it is a stored policy from before format level 15.
-    #[serde(default)]
-    is_without_roles: bool,
 }
 
 /// Image that the policy would expire or archive.
@@ -122,22 +119,22 @@ pub async fn start(
     policy: Option<&str>,
 ) -> Result<Option<String>> {
     actor.require(Ecr::StartLifecyclePolicyPreview, repository)?;
-    let (policy, is_without_roles) = match policy {
+    let policy = match policy {
         Some(text) => {
             parse_lifecycle_policy(&control.store, &repository.registry, text)??;
-            (text.to_owned(), false)
+            text.to_owned()
         }
         None => {
             let (reader, _) = read_repository(control, repository).await?;
             let stored =
                 state::repository::document(&reader, repository, RepositoryDocument::LifecyclePolicy)?;
             let Some(stored) = stored else { return Ok(None) };
-            (stored.text, !stored.uses_roles)
+            stored.text
         }
     };
     // Uses the earlier of this node's clock and the log time, like the lifecycle job.
     let at_ms = now_ms().min(control.metadata.applied_log_time()?);
-    let preview = Preview { at_ms, by: actor.client().request_id.to_string(), policy, is_without_roles };
+    let preview = Preview { at_ms, by: actor.client().request_id.to_string(), policy };
     let (kind, text) = (RepositoryDocument::LifecyclePreview, json!(preview).to_string());
     let command = RepositoryCommand::SetDocument { repository: repository.clone(), kind, text };
     control.change_repository(actor, repository, command).await?;
@@ -177,8 +174,7 @@ pub async fn get(
         _ if age_ms > VALIDITY_MS => Outcome::Expired,
         Err(_) => Outcome::Failed,
         Ok(policy) => {
-            let rows =
-                rows(&control.store, repository, policy.with_roles(!preview.is_without_roles), preview.at_ms);
+            let rows = rows(&control.store, repository, policy, preview.at_ms);
             Outcome::Complete(cache.get((repository.clone(), stored.changed_index), rows).await?)
         }
     };

@@ -1,8 +1,5 @@
-//! A lifecycle policy from before format level 15 must not delete more than it did then, except attachments whose
-//! subjects all go. Attachments never change which images a policy acts on.
+//! Attachments never change which images a policy acts on.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
-
-mod level_14;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +7,9 @@ use cluster_core::command::image::{PushRules, PutImage};
 use cluster_core::command::repository::CreateRepository;
 use cluster_core::command::{Batch, Command, ImageCommand, PutManifest, RepositoryCommand};
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::lifecycle::{self, LifecycleDecision, LifecycleImage};
+use cluster_core::plan::lifecycle::{self, LifecycleImage};
 use cluster_core::record::{RepositorySettings, StorageClass};
-use cluster_core::state::{self, image::ParentIndexes};
+use cluster_core::state;
 use cluster_core::view::MemoryView;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -141,70 +138,12 @@ fn state_after(pushes: &[Push]) -> MemoryView {
     view
 }
 
-/// Returns the images as level 14 read them.
-fn old_images(view: &MemoryView, images: &[LifecycleImage]) -> Vec<level_14::LifecycleImage> {
-    let old = |image: &LifecycleImage| {
-        let (indexes, lists) = (image.parent_indexes, image.lists);
-        level_14::LifecycleImage {
-            digest: image.digest,
-            tags: image.tags.clone(),
-            pushed_ms: image.pushed_ms,
-            last_use_ms: image.last_use_ms,
-            state: image.state,
-            parent_indexes: ParentIndexes {
-                any: indexes.any.or(lists.any),
-                active: indexes.active.or(lists.active),
-            },
-            subject: state::referrer::listed_under(view, &repository(), &image.digest).unwrap(),
-            artifact_type: image.artifact_type.clone(),
-        }
-    };
-    images.iter().map(old).collect()
-}
-
-fn expired_at_level_14(policy: &LifecyclePolicy, images: &[level_14::LifecycleImage]) -> BTreeSet<Digest> {
-    let decisions = level_14::evaluate(policy, images, NOW_MS, NOW_MS);
-    let due = level_14::due(images, &decisions).into_iter();
-    due.filter(|due| due.action == Action::Expire).map(|due| due.image.digest).collect()
-}
-
 fn due(policy: &LifecyclePolicy, images: &[LifecycleImage]) -> BTreeMap<Digest, Action> {
     let decisions = lifecycle::evaluate(policy, images, NOW_MS, NOW_MS);
     lifecycle::due(images, &decisions).into_iter().map(|due| (due.image.digest, due.action)).collect()
 }
 
 proptest! {
-    #[test]
-    fn an_old_policy_deletes_nothing_more_than_at_level_14(pushes in prop::collection::vec(any_push(), 1..10), policy in any_policy()) {
-        let (view, policy) = (state_after(&pushes), policy.with_roles(false));
-        let images = lifecycle::read_images(&view, &repository()).unwrap();
-        let old_images = old_images(&view, &images);
-        let old_decisions = level_14::evaluate(&policy, &old_images, NOW_MS, NOW_MS);
-        let old = expired_at_level_14(&policy, &old_images);
-        let (new, decisions) = (due(&policy, &images), lifecycle::evaluate(&policy, &images, NOW_MS, NOW_MS));
-        let expires = |digest: &Digest| new.get(digest) == Some(&Action::Expire);
-        for (number, (image, decision)) in images.iter().zip(decisions).enumerate() {
-            if let LifecycleDecision::Untag { priority } = decision {
-                prop_assert_eq!(old_decisions[number], level_14::LifecycleDecision::Untag { priority }, "{:?}", image);
-            }
-            if !expires(&image.digest) || old.contains(&image.digest) {
-                continue;
-            }
-            let follows = match decision {
-                LifecycleDecision::Referrer { .. } => image.role == Role::Attachment,
-                // Its subject is such an attachment. Level 14 would delete the image, too, once that subject is gone.
-                LifecycleDecision::DueWithSubject { .. } => {
-                    let mut detached = old_images.clone();
-                    let subject = detached[number].subject.replace(digest(NUMBERS));
-                    subject.is_some_and(|subject| !old.contains(&subject))
-                        && expired_at_level_14(&policy, &detached).contains(&image.digest)
-                }
-                _ => false,
-            };
-            prop_assert!(follows && image.subjects.iter().all(expires), "{image:?} {decision:?}");
-        }
-    }
-
     #[test]
     fn attachments_and_leftovers_never_change_which_images_are_due(pushes in prop::collection::vec(any_push(), 1..10), policy in any_policy()) {
         let images = lifecycle::read_images(&state_after(&pushes), &repository()).unwrap();
