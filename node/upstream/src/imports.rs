@@ -38,7 +38,7 @@ pub fn imports_of(reader: &StateReader, repository: &RepositoryId) -> Result<Vec
 /// Reads the document of an import. `None`: only a newer release can.
 pub fn import_settings(record: &DocumentRecord) -> Option<Import> {
     let settings: Import = serde_json::from_str(&record.text).ok()?;
-    Some(Import { is_no_use: record.uses_roles && !settings.is_move(), ..settings })
+    Some(Import { is_no_use: !settings.is_move(), ..settings })
 }
 
 /// Returns the repository in the source of `import` from which `repository` is copied, if there is one.
@@ -78,4 +78,21 @@ pub(super) fn can_do_without(
     is_unusable
         && !matches!(error.fault(), Fault::Unusable | Fault::SlowDown(_))
         && store.metadata().read_local().is_ok_and(has_first_pass)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_passes_of_a_mirror_are_no_use_whenever_it_was_stored() {
+        let is_no_use = |text: &str| {
+            let text = text.to_owned();
+            let record =
+                DocumentRecord { text, created_ms: 1, changed_ms: 1, changed_index: 1, uses_roles: false };
+            import_settings(&record).unwrap().is_no_use
+        };
+        assert!(is_no_use(r#"{"url": "https://other.example", "every_seconds": 60}"#));
+        assert!(!is_no_use(r#"{"url": "https://other.example"}"#));
+    }
 }

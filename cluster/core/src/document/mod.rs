@@ -110,18 +110,13 @@ pub fn replacement<T: Document>(
 ) -> Option<Command> {
     let (mut text, jobs) = (value.to_text(), value.jobs(registry, id));
     if let Some(known) = T::from_text(&previous.text).map(|known| known.to_text()) {
-        if text == known && !has_effect_again(T::KIND, previous, &jobs) {
+        // Storing an equal document ends the pause of a job that has failed on an event.
+        if text == known && jobs.iter().all(|job| job.event_registry().is_none()) {
             return None;
         }
         text = with_unknown_members(text, &previous.text, &known);
     }
     Some(command(registry, T::KIND, id, text, DocumentCondition::Replace(previous.changed_index), jobs))
-}
-
-/// Whether it matters that a document is stored again as it is. That ends the pause of a job that has failed on an
-/// event, and lets an old document go by the roles of manifests.
-fn has_effect_again(kind: RegistryDocument, previous: &DocumentRecord, jobs: &[Job]) -> bool {
-    jobs.iter().any(|job| job.event_registry().is_some()) || (kind.can_use_roles() && !previous.uses_roles)
 }
 
 /// Returns the command that gives `previous` another text, for changes that know no type. `all_jobs` are the jobs of
@@ -163,21 +158,19 @@ mod tests {
     use super::*;
 
     /// Whether a command results if the document with this text is replaced by what it reads as.
-    fn is_stored_again<T: Document>(text: &str, uses_roles: bool) -> bool {
+    fn is_stored_again<T: Document>(text: &str) -> bool {
         let text = text.to_owned();
-        let previous = DocumentRecord { text, created_ms: 1, changed_ms: 1, changed_index: 1, uses_roles };
+        let previous =
+            DocumentRecord { text, created_ms: 1, changed_ms: 1, changed_index: 1, uses_roles: false };
         let (registry, value) = ("000000000001/home".parse().unwrap(), T::from_text(&previous.text).unwrap());
         replacement(&registry, &"name".parse().unwrap(), &previous, &value).is_some()
     }
 
     #[test]
     fn an_equal_document_is_stored_only_if_that_has_an_effect() {
-        assert!(!is_stored_again::<DeletionCount>(r#"{ "count": 1, "since_ms": 2, "later": 3 }"#, false));
+        assert!(!is_stored_again::<DeletionCount>(r#"{ "count": 1, "since_ms": 2, "later": 3 }"#));
         let server = r#"{"url": "https://other.example"}"#;
-        assert!(is_stored_again::<Export>(server, false), "it ends the pause of the job");
-        assert_eq!(
-            [false, true].map(|uses_roles| is_stored_again::<Import>(server, uses_roles)),
-            [true, false]
-        );
+        assert!(is_stored_again::<Export>(server), "it ends the pause of the job");
+        assert!(!is_stored_again::<Import>(server));
     }
 }

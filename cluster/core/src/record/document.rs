@@ -16,7 +16,8 @@ pub struct DocumentRecord {
     /// Index of the log entry that last changed the document. Caches compare it to detect changes.
     pub changed_index: u64,
     /// Whether a lifecycle policy, its pattern or template, or an import was set at
-    /// [`crate::format_level::IMAGE_ROLES`] or later. Older ones keep their meaning. False for other kinds.
+    /// [`crate::format_level::IMAGE_ROLES`] or later. False for other kinds. Only apply reads it, which must
+    /// write the same bytes as earlier releases.
     pub uses_roles: bool,
 }
 
