@@ -1,8 +1,11 @@
-//! Applies log entries of the first release, and compares the state after each one with the state that the first
-//! release had. Nodes of both releases work in one cluster, so every byte must be equal.
+//! Applies old log entries, and compares the state after each one with the state that the release that wrote it had. A
+//! node that crashed applies such entries again, so every byte must be equal.
 //!
 //! `first_release.bin` was written by the `apply` of commit 695bd41 for random commands of every kind. It starts with a
 //! new cluster, and continues with a cluster that was restored from the first one's backup.
+//!
+//! `rising_levels.bin` was written by the `apply` of commit 4963a307 for random commands about images, including the
+//! retired ones. It has 12 clusters that start at levels from 7 to 19, and rise up to level 26.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
 
 use cluster_core::command::Batch;
@@ -51,7 +54,16 @@ fn checksum(view: &MemoryView) -> [u8; 8] {
 
 #[test]
 fn entries_of_the_first_release_have_the_same_effect() {
-    let mut reader = Reader(include_bytes!("first_release.bin"));
+    replay(include_bytes!("first_release.bin"));
+}
+
+#[test]
+fn old_entries_about_images_have_the_same_effect_at_each_level() {
+    replay(include_bytes!("rising_levels.bin"));
+}
+
+fn replay(fixture: &[u8]) {
+    let mut reader = Reader(fixture);
     let (mut view, mut count) = (MemoryView::default(), 0);
     while !reader.0.is_empty() {
         if reader.array() == *b"S" {
