@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::hint::black_box;
 
-use cluster_core::command::image::{ImageCommand, PushRules, PutImage};
+use cluster_core::command::image::ImageCommand;
 use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{
@@ -151,8 +151,7 @@ fn filled(count: u64) -> MemoryView {
             foreign_layers: Vec::new(),
             origin: None,
         };
-        let put = ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None });
-        let command = Command::Image(Box::new(put));
+        let command = Command::push(manifest);
         let by = Command::Authored(Box::new(AuthoredCommand { author: Author::from("root"), command }));
         let answers = run(vec![commit(of(0)), commit(of(1)), by]);
         assert!(matches!(answers[2], Response::ManifestStored { .. }), "{answers:?}");

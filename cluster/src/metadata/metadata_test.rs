@@ -213,8 +213,7 @@ async fn a_nearly_full_volume_still_takes_deletes() {
     };
     assert!(matches!(metadata.propose(link.into()).await, Err(ProposeError::Full)));
     assert!(metadata.is_leader_disk_low());
-    let delete =
-        Command::from(ImageCommand::DeleteTag { repository, tag: "v1".parse().unwrap(), digest: None });
-    assert_eq!(metadata.propose(delete).await.unwrap(), Response::NotFound);
+    let delete = ImageCommand::DeleteExpiredTrash { repository, digest: Digest::of(Algorithm::Sha256, b"x") };
+    assert_eq!(metadata.propose(delete.into()).await.unwrap(), Response::Unchanged);
     metadata.tick().await.unwrap();
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster::{Metadata, ProposeError, Unavailable};
 use cluster_core::command::ImageRefusal;
-use cluster_core::command::image::{ImageCommand, PushRules, PutImage};
+use cluster_core::command::image::ImageCommand;
 use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Command, CommitBlob, Condition, MountBlob, PutManifest, Response};
@@ -288,14 +288,7 @@ impl Client {
             origin: None,
             condition,
         };
-        (
-            Command::from(ImageCommand::Put(PutImage {
-                manifest: put,
-                rules: PushRules::Oci,
-                provenance: None,
-            })),
-            digest,
-        )
+        (Command::push(put), digest)
     }
 
     /// Records that the push had no effect, so its manifest must never exist (I8).

@@ -58,8 +58,8 @@ mod tests {
     use proto::upload::UploadId;
 
     use super::*;
-    use crate::command::image::ImageIdentifier;
     use crate::command::node::{DiskState, NodeInfo, Removal, UpdateNode};
+    use crate::command::removal::{self, RemoveImage};
     use crate::command::{ConfirmCopies, Receipt, RepositoryCommand};
     use crate::key::RepositoryId;
     use crate::record::StorageClass;
@@ -130,8 +130,11 @@ mod tests {
         let digest = Digest::of(Algorithm::Sha256, b"");
         assert!(may(ImageCommand::RecordPulls(Vec::new())));
         for command in [
-            ImageCommand::Delete { repository: repository.clone(), image: ImageIdentifier::Digest(digest) },
-            ImageCommand::DeleteManifest { repository: repository.clone(), digest },
+            ImageCommand::Remove(RemoveImage::of_user(
+                repository.clone(),
+                Some(digest),
+                removal::Removal::Delete,
+            )),
             ImageCommand::SetStorageClass { repository, digest, target: StorageClass::Active },
             ImageCommand::CountSizes { limit: 1 },
         ] {

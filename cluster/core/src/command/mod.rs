@@ -31,7 +31,7 @@ use proto::upload::UploadId;
 use crate::format_level;
 use crate::key::RepositoryId;
 
-use crate::record::{Job, RegistryDocument};
+use crate::record::{Job, RegistryDocument, Source};
 pub use author::Author;
 pub use bucket::{BucketCommand, BucketCopy};
 pub use image::{ImageCommand, ImageRefusal};
@@ -166,6 +166,12 @@ impl Command {
             Self::Authored(authored) => authored.command.required_level(),
             _ => format_level::OLDEST,
         }
+    }
+
+    /// Returns the command of a client's push by the OCI API. For tests and benchmarks.
+    pub fn push(manifest: PutManifest) -> Self {
+        let provenance = Some(Source::Push.into());
+        ImageCommand::Put(image::PutImage { manifest, rules: image::PushRules::Oci, provenance }).into()
     }
 
     #[must_use]

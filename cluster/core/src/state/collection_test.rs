@@ -62,25 +62,19 @@ fn blobs_that_nothing_needs_go_link_by_link() {
         assert_eq!(links(&view, max_rows, LEASE_MS), [], "the leases are not over");
         assert_eq!(links(&view, max_rows, LATER.now_ms), [(id("a"), unused), (id("b/c"), unused)]);
     }
-    let early = ApplyContext::for_test(LEASE_MS, 2);
-    assert_eq!(unlink_unused(&mut view, early, &id("a"), &unused).unwrap(), Response::Unchanged);
-    assert_eq!(unlink_unused(&mut view, LATER, &id("a"), &needed).unwrap(), Response::Unchanged);
-    assert_eq!(unlink_unused(&mut view, LATER, &id("a"), &unused).unwrap(), Response::Unlinked);
-    assert_eq!(unlink_unused(&mut view, LATER, &id("a"), &unused).unwrap(), Response::Unchanged);
+    assert_eq!(release_link(&mut view, &id("a"), &unused, LEASE_MS).unwrap(), Response::Unlinked);
     assert!(unused_blobs(&view, None, 9, LATER.now_ms).unwrap().unused.is_empty(), "b/c links it");
-    assert_eq!(unlink_unused(&mut view, LATER, &id("b/c"), &unused).unwrap(), Response::Unlinked);
+    assert_eq!(release_link(&mut view, &id("b/c"), &unused, LEASE_MS).unwrap(), Response::Unlinked);
     assert!(
-        unused_blobs(&view, None, 9, LATER.now_ms).unwrap().unused.is_empty(),
-        "an unlinked blob has a lease, too"
+        unused_blobs(&view, None, 9, blob::STAGING_MS).unwrap().unused.is_empty(),
+        "it still has a lease"
     );
-    const LAST: ApplyContext = ApplyContext::for_test(2 * LATER.now_ms, 3);
-    let swept = unused_blobs(&view, None, 9, LAST.now_ms).unwrap();
+    let swept = unused_blobs(&view, None, 9, LATER.now_ms).unwrap();
     assert_eq!(swept, SweepStep { unused: vec![(unused, generation(), 6)], next: None });
     let other = UploadId::new(NodeId::new(1).unwrap(), 2);
-    assert_eq!(drop_blob(&mut view, LAST, &unused, other).unwrap(), Response::Unchanged);
-    assert_eq!(drop_blob(&mut view, LATER, &unused, generation()).unwrap(), Response::Unchanged);
-    assert_eq!(drop_blob(&mut view, LAST, &needed, generation()).unwrap(), Response::Unchanged);
-    assert_eq!(drop_blob(&mut view, LAST, &unused, generation()).unwrap(), Response::Dropped);
+    assert_eq!(drop_blob(&mut view, LATER, &unused, other).unwrap(), Response::Unchanged);
+    assert_eq!(drop_blob(&mut view, LATER, &needed, generation()).unwrap(), Response::Unchanged);
+    assert_eq!(drop_blob(&mut view, LATER, &unused, generation()).unwrap(), Response::Dropped);
     assert!(blob::blob(&view, &unused).unwrap().is_none());
     assert!(blob::linked_blob(&view, &id("a"), &needed).unwrap().is_some());
 }

@@ -84,7 +84,8 @@ fn a_removal_waits_for_an_unused_blob_which_a_push_could_link_again() {
     let (mut view, later_ms) = (evicted(0), 2 * blob::LEASE_MS);
     change(&mut view, BucketCommand::Drain { is_lost: false });
     let CommitBlob { repository, digest, .. } = commit("a", 1, &[]);
-    let unlink = ImageCommand::UnlinkUnused { repository, digest };
+    let lease_until_ms = blob::blob(&view, &digest).unwrap().unwrap().lease_until_ms;
+    let unlink = ImageCommand::ReleaseLink { repository, digest, lease_until_ms };
     assert_eq!(run_at(&mut view, later_ms, unlink.into()), Response::Unlinked);
     assert!(!bucket::is_drained(&view, later_ms).unwrap());
     run_at(&mut view, later_ms, confirmed("a", &[1, 2, 3], &[], &[]));

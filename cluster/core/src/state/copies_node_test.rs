@@ -71,8 +71,7 @@ fn a_node_is_drained_before_it_is_removed() {
 #[test]
 fn a_dead_node_is_removed_once_no_blob_needs_its_copies() {
     for state in [NodeState::Draining, NodeState::Lost] {
-        // No older node can be part of a cluster at a later level.
-        let mut view = five_nodes_with(SupportedLevels { oldest: 6, newest: 18 });
+        let mut view = five_nodes();
         run(&mut view, Command::from(ImageCommand::CommitBlob(commit("x", 1, &[1, 2, 3]))));
         let remove = || NodeCommand::Remove { node: id(3), removal: Removal::Drained };
         let needed = Response::StillNeeded { example: Some(digest_of("x")) };
@@ -85,13 +84,7 @@ fn a_dead_node_is_removed_once_no_blob_needs_its_copies() {
         // Another client pushes. Its blob lacks a copy, too, but has none on the dead node.
         run(&mut view, Command::from(ImageCommand::CommitBlob(commit("y", 1, &[1, 2]))));
         assert_eq!(blobs_with_too_few_copies(&view), [digest_of("y")]);
-        // In a cluster with an older node, the copies must be released first.
-        let mut old = view.clone();
-        let info = NodeInfo { levels: SupportedLevels { oldest: 6, newest: 8 }, ..node_info("b") };
-        let update = UpdateNode { node: id(5), info, incarnation: 11, disk: DiskState::Kept };
-        run_node(&mut old, NodeCommand::Update(update));
-        assert_eq!(run_node(&mut old, remove()), needed);
-        // An older release can read an entry that was written before the level rose, and keeps the node.
+        // An old entry keeps the node until its copies are released.
         let batch = Batch { time_ms: 1000, commands: vec![of_node(remove())] };
         assert_eq!(apply_entry(&mut view.clone(), 1, 8, batch).unwrap(), [needed]);
         assert_eq!(run_node(&mut view, remove()), Response::NodeRemoved);

@@ -135,15 +135,6 @@ fn copies_are(nodes: &[u64]) -> Response {
 
 /// Creates nodes 1 to 5 in zones a, b, c, a and b, with nothing left to recount.
 fn five_nodes() -> MemoryView {
-    five_nodes_with(SupportedLevels::THIS_RELEASE)
-}
-
-fn five_nodes_with(levels: SupportedLevels) -> MemoryView {
-    let add = |number, zone, admission| {
-        let NodeCommand::Add(mut add) = add(number, zone, admission) else { unreachable!() };
-        add.info.levels = levels;
-        NodeCommand::Add(add)
-    };
     let mut view = MemoryView::default();
     let init = InitCluster {
         cluster_id: [1; 16],

@@ -7,7 +7,6 @@ use proto::settings::DocumentId;
 use proto::upload::UploadId;
 
 use super::*;
-use crate::command::image::{PushRules, PutImage};
 use crate::command::removal::{Removal, RemoveImage};
 use crate::command::{Batch, Command, CommitBlob, ImageCommand, MountBlob, PutManifest};
 use crate::key::RepositoryId;
@@ -52,25 +51,21 @@ fn command((what, name, blob): (u8, &str, u8)) -> Command {
         }
         3 => Command::UnlinkBlob { repository, digest },
         4 => Command::DropBlob { digest, generation: generation() },
-        5 => Command::from(ImageCommand::Put(PutImage {
-            manifest: PutManifest {
-                repository,
-                digest,
-                media_type: "m".to_owned(),
-                content: vec![blob],
-                blobs: vec![(digest, 1)],
-                children: Vec::new(),
-                subject: None,
-                artifact_type: None,
-                annotations: Default::default(),
-                tags: vec!["v1".parse().unwrap()],
-                condition: None,
-                foreign_layers: Vec::new(),
-                origin: None,
-            },
-            rules: PushRules::Oci,
-            provenance: None,
-        })),
+        5 => Command::push(PutManifest {
+            repository,
+            digest,
+            media_type: "m".to_owned(),
+            content: vec![blob],
+            blobs: vec![(digest, 1)],
+            children: Vec::new(),
+            subject: None,
+            artifact_type: None,
+            annotations: Default::default(),
+            tags: vec!["v1".parse().unwrap()],
+            condition: None,
+            foreign_layers: Vec::new(),
+            origin: None,
+        }),
         6 => Command::from(RemoveImage::of_user(repository, Some(digest), Removal::Delete)),
         _ => Command::RenewLease { digest },
     }

@@ -8,7 +8,6 @@ use proto::settings::{DocumentId, Encryption, Mutability, ResourceTagKey, Resour
 use proto::upload::UploadId;
 
 use super::*;
-use crate::command::image::{PushRules, PutImage};
 use crate::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
 use crate::command::removal::{Removal, RemoveImage};
 use crate::command::repository::{
@@ -158,11 +157,7 @@ impl TestCluster {
     }
 
     fn put(&mut self, put: PutManifest) -> Response {
-        self.apply(Command::from(ImageCommand::Put(PutImage {
-            manifest: put,
-            rules: PushRules::Oci,
-            provenance: None,
-        })))
+        self.apply(Command::push(put))
     }
 
     fn push(&mut self, content: &str, tags: &[&str]) -> Response {

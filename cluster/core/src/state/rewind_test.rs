@@ -6,7 +6,7 @@ use crate::command::{Batch, Command, CommitBlob, ImageCommand, InitCluster, Prin
 use crate::record::{Owner, Redacted};
 use crate::state::blob::{STAGING_MS, Staging, new_staging};
 use crate::state::image::newest_cursors;
-use crate::state::image::tests::{at, digest, id, manifest, push, restart};
+use crate::state::image::tests::{at, digest, id, manifest, old_view, push, view};
 use crate::state::log_time;
 use crate::state::principal::robot_token::robot_token;
 use crate::view::MemoryView;
@@ -14,12 +14,6 @@ use crate::view::MemoryView;
 const DAY: u64 = 86_400_000;
 const NOW: u64 = 1000 * DAY;
 const AHEAD: u64 = NOW + 365 * DAY;
-
-fn view() -> MemoryView {
-    let mut view = crate::state::image::tests::view();
-    restart(&mut view, 16, 2);
-    view
-}
 
 fn rewind(view: &mut MemoryView) -> Response {
     at(view, AHEAD + DAY, Command::RewindTime { to_ms: NOW })
@@ -45,7 +39,6 @@ fn images_keep_their_order_and_none_looks_older_than_it_is() {
 #[test]
 fn robots_keep_their_lifetime() {
     let (mut view, registry) = (view(), id("a").registry);
-    restart(&mut view, crate::format_level::REWOUND_OVERLAPS, 3);
     let owner = Owner::Root(registry.account.clone());
     let init = InitCluster {
         cluster_id: [1; 16],
@@ -108,7 +101,7 @@ fn is_committed(view: &mut MemoryView, time_ms: u64, staging: Staging) -> bool {
 
 #[test]
 fn entries_of_earlier_levels_judge_an_upload_by_its_deadline() {
-    let mut view = view();
+    let mut view = old_view(crate::format_level::KNOWN_REWINDS - 1);
     rewind(&mut view);
     let staged =
         [NOW - 10, AHEAD, NOW + 5].map(|ms| Staging { deadline_ms: ms + STAGING_MS, known_rewind: 0 });
@@ -122,7 +115,6 @@ fn an_upload_whose_copies_may_be_gone_is_not_committed_afterwards() {
     let second_jump = ([(AHEAD + DAY, NOW)].as_slice(), AHEAD + 10);
     for (repairs, commit_ms) in [second_repair, second_jump] {
         let mut view = view();
-        restart(&mut view, crate::format_level::KNOWN_REWINDS, 3);
         crate::state::apply(&mut view, 8, Batch { time_ms: AHEAD, commands: Vec::new() }).unwrap();
         let before = new_staging(&view).unwrap();
         for (index, &(time_ms, to_ms)) in (9..).zip(repairs) {

@@ -11,7 +11,6 @@ use super::blob::{self, LEASE_MS};
 use super::counting_view::CountingView;
 use super::repository::NameSearch;
 use super::{apply, cluster, log_time, manifest, referrer, repository, tag};
-use crate::command::image::{PushRules, PutImage};
 use crate::command::node::{AddNode, Admission, NodeInfo};
 use crate::command::removal::{Removal, RemoveImage};
 use crate::command::repository::CreateRepository;
@@ -105,10 +104,6 @@ fn put(name: &str, content: &str, blobs: &[&str], tags: &[&str]) -> PutManifest 
         foreign_layers: Vec::new(),
         origin: None,
     }
-}
-
-fn manifest_command(put: PutManifest) -> Command {
-    Command::from(ImageCommand::Put(PutImage { manifest: put, rules: PushRules::Oci, provenance: None }))
 }
 
 /// Applies a command at log index 7, and at log time 1000 or later.
@@ -289,7 +284,7 @@ fn a_manifest_needs_every_blob_linked_in_its_own_repository() {
     let mut view = new_cluster(&["a", "other"]);
     run(&mut view, commit("other", "x", 1));
     run(&mut view, commit("a", "y", 1));
-    let refused = run(&mut view, manifest_command(put("a", "m", &["x", "y", "z", "z"], &["v1"])));
+    let refused = run(&mut view, Command::push(put("a", "m", &["x", "y", "z", "z"], &["v1"])));
     let Response::MissingBlobs(missing) = refused else { panic!("{refused:?}") };
     assert_eq!(missing.len(), 2);
     assert!(missing.contains(&digest("x")) && missing.contains(&digest("z")));
@@ -301,7 +296,7 @@ fn a_manifest_with_wrong_sizes_is_refused_with_the_true_ones() {
     run(&mut view, commit("a", "x", 1));
     let mut wrong = put("a", "m", &["x"], &[]);
     wrong.blobs.push((digest("x"), 77));
-    assert_eq!(run(&mut view, manifest_command(wrong)), Response::SizeMismatch(vec![(digest("x"), 1)]));
+    assert_eq!(run(&mut view, Command::push(wrong)), Response::SizeMismatch(vec![(digest("x"), 1)]));
 }
 
 #[test]
@@ -312,9 +307,9 @@ fn a_manifest_comes_with_its_tags_bytes_and_referrer_row() {
     signature.subject = Some(digest("m"));
     signature.artifact_type = Some("text/signature".into());
     signature.annotations = BTreeMap::from([("key".into(), "value".into())]);
-    let stored = run(&mut view, manifest_command(signature.clone()));
+    let stored = run(&mut view, Command::push(signature.clone()));
     assert_eq!(stored, Response::ManifestStored { created: true, index: 7 });
-    let again = run(&mut view, manifest_command(signature));
+    let again = run(&mut view, Command::push(signature));
     assert_eq!(again, Response::ManifestStored { created: false, index: 7 });
     let content = manifest::manifest_content(&view, &id("a"), &digest("signature")).unwrap();
     assert_eq!(content.as_deref(), Some(b"signature".as_slice()));
@@ -331,8 +326,8 @@ fn a_manifest_comes_with_its_tags_bytes_and_referrer_row() {
 fn a_needed_blob_cannot_be_unlinked_until_the_last_manifest_is_gone() {
     let mut view = new_cluster(&["a"]);
     run(&mut view, commit("a", "x", 1));
-    run(&mut view, manifest_command(put("a", "m1", &["x"], &["v1"])));
-    run(&mut view, manifest_command(put("a", "m2", &["x"], &["v1", "v2"])));
+    run(&mut view, Command::push(put("a", "m1", &["x"], &["v1"])));
+    run(&mut view, Command::push(put("a", "m2", &["x"], &["v1", "v2"])));
     let unlink = Command::UnlinkBlob { repository: id("a"), digest: digest("x") };
     let delete =
         |content| Command::from(RemoveImage::of_user(id("a"), Some(digest(content)), Removal::Delete));
@@ -350,7 +345,7 @@ fn a_needed_blob_cannot_be_unlinked_until_the_last_manifest_is_gone() {
 fn conditions_are_judged_on_what_each_tag_stands_for() {
     let mut view = new_cluster(&["a"]);
     let with = |content: &str, tags: &[&str], condition| {
-        manifest_command(PutManifest { condition: Some(condition), ..put("a", content, &[], tags) })
+        Command::push(PutManifest { condition: Some(condition), ..put("a", content, &[], tags) })
     };
     let failed = |current| Response::ConditionFailed { current };
     let stored = |response| assert!(matches!(response, Response::ManifestStored { .. }), "{response:?}");
@@ -371,7 +366,7 @@ fn conditions_are_judged_on_what_each_tag_stands_for() {
 #[test]
 fn a_deleted_tag_leaves_its_manifest() {
     let mut view = new_cluster(&["a"]);
-    run(&mut view, manifest_command(put("a", "m", &[], &["v"])));
+    run(&mut view, Command::push(put("a", "m", &[], &["v"])));
     let delete = |expected: Option<&str>| {
         let (tag, digest) = ("v".parse().unwrap(), expected.map(digest));
         Command::from(RemoveImage::of_user(id("a"), digest, Removal::Tags(vec![tag])))
@@ -392,7 +387,7 @@ fn listings_come_in_byte_order_without_neighbours_and_page_without_gaps() {
     let mut view = new_cluster(&names);
     for name in names {
         run(&mut view, commit(name, "x", 1));
-        run(&mut view, manifest_command(put(name, "m", &[], &["B", "_", "a", "a-1", "a.1"])));
+        run(&mut view, Command::push(put(name, "m", &[], &["B", "_", "a", "a-1", "a.1"])));
     }
     let elsewhere = RegistryId { region: "home-2".parse().unwrap(), ..registry() };
     create_repository(&mut view, RepositoryId { registry: elsewhere, ..id("z") });
@@ -422,7 +417,7 @@ fn listings_come_in_byte_order_without_neighbours_and_page_without_gaps() {
 fn a_listing_with_a_prefix_continues_after_any_text() {
     let names = ["a", "b-1", "b-2", "b-3", "c"];
     let mut view = new_cluster(&names);
-    run(&mut view, manifest_command(put("a", "m", &[], &names)));
+    run(&mut view, Command::push(put("a", "m", &[], &names)));
     for (after, expected) in [
         (None, &["b-1", "b-2"][..]),
         (Some(""), &["b-1", "b-2"]),
@@ -466,7 +461,7 @@ fn a_search_for_a_part_of_a_name_continues_where_it_ended() {
 fn altered_values_are_errors_and_never_absent() {
     let mut view = new_cluster(&["a"]);
     run(&mut view, commit("a", "x", 1));
-    run(&mut view, manifest_command(put("a", "m", &["x"], &["v"])));
+    run(&mut view, Command::push(put("a", "m", &["x"], &["v"])));
     let mut altered = view.clone();
     altered.put(key::manifest_content(&id("a"), &digest("m")), b"n".to_vec());
     assert!(manifest::manifest_content(&altered, &id("a"), &digest("m")).is_err());
@@ -516,7 +511,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                 // The content determines the blobs and the subject of a manifest.
                 let content = format!("{content}{blobs:?}{refers}");
                 let subject = refers.then(|| digest("m1[]false"));
-                manifest_command(PutManifest { subject, ..put(name, &content, &blobs, &tags) })
+                Command::push(PutManifest { subject, ..put(name, &content, &blobs, &tags) })
             }),
         (name(), manifest()).prop_map(|(name, content)| {
             Command::from(RemoveImage::of_user(

@@ -16,18 +16,15 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use cluster_core::command::image::{PushRules, PutImage};
-use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
 use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Batch, Command, CommitBlob, ImageCommand, PutManifest, Receipt, Response};
-use cluster_core::format_level::SupportedLevels;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RepositorySettings;
 use cluster_core::state::{self, blob::LEASE_MS, blob::STAGING_MS};
 use cluster_core::view::{MemoryView, ViewMut};
 use proto::digest::{Algorithm, Digest};
-use proto::identity::{NodeId, PeerKey, RegistryId};
+use proto::identity::{NodeId, RegistryId};
 use proto::upload::UploadId;
 
 /// Step of the log time. Every lease and every staging deadline is over after one tick.
@@ -167,28 +164,10 @@ fn node() -> NodeId {
 
 /// Creates a state with one node and the repository.
 fn initial_state() -> MemoryView {
-    let info = NodeInfo {
-        addresses: Vec::new(),
-        zone: "a".parse().unwrap(),
-        capacity_bytes: 1,
-        release: String::new(),
-        levels: SupportedLevels::THIS_RELEASE,
-    };
-    let add = AddNode {
-        node: node(),
-        public_key: PeerKey::new([1; 32]),
-        region: "r".parse().unwrap(),
-        info,
-        incarnation: 1,
-        admission: Admission::FirstNode,
-    };
     let mut view = MemoryView::default();
     let (settings, documents) = (RepositorySettings::default(), BTreeMap::new());
     let create = CreateRepository { repository: repository(), settings, documents };
-    let commands = vec![
-        Command::Node(Box::new(NodeCommand::Add(add))),
-        Command::Repository(Box::new(RepositoryCommand::Create(create))),
-    ];
+    let commands = vec![crate::add_node(), Command::Repository(Box::new(RepositoryCommand::Create(create)))];
     let responses = state::apply(&mut view, 1, Batch { time_ms: 0, commands }).unwrap();
     assert_eq!(
         responses,
@@ -267,25 +246,21 @@ impl Model {
             Step::HeadFindsLink(_) => Command::RenewLease { digest: blob() },
             Step::ApplyPut(client) => {
                 let is_mutant = self.mutant == Mutant::NoCheckAtManifest;
-                Command::from(ImageCommand::Put(PutImage {
-                    manifest: PutManifest {
-                        repository: repository(),
-                        digest: manifest(client),
-                        media_type: String::new(),
-                        content: vec![client],
-                        blobs: if is_mutant { Vec::new() } else { vec![(blob(), CONTENT.len() as u64)] },
-                        children: Vec::new(),
-                        subject: None,
-                        artifact_type: None,
-                        annotations: BTreeMap::new(),
-                        tags: Vec::new(),
-                        condition: None,
-                        foreign_layers: Vec::new(),
-                        origin: None,
-                    },
-                    rules: PushRules::Oci,
-                    provenance: None,
-                }))
+                Command::push(PutManifest {
+                    repository: repository(),
+                    digest: manifest(client),
+                    media_type: String::new(),
+                    content: vec![client],
+                    blobs: if is_mutant { Vec::new() } else { vec![(blob(), CONTENT.len() as u64)] },
+                    children: Vec::new(),
+                    subject: None,
+                    artifact_type: None,
+                    annotations: BTreeMap::new(),
+                    tags: Vec::new(),
+                    condition: None,
+                    foreign_layers: Vec::new(),
+                    origin: None,
+                })
             }
             Step::DeleteManifest(client) => {
                 Command::from(RemoveImage::of_user(repository(), Some(manifest(client)), Removal::Delete))

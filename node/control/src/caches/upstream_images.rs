@@ -129,7 +129,7 @@ mod tests {
     use cluster_core::command::{Batch, PutManifest, Response};
     use cluster_core::format_level::SupportedLevels;
     use cluster_core::key::RepositoryId;
-    use cluster_core::record::RepositorySettings;
+    use cluster_core::record::{RepositorySettings, Source};
     use cluster_core::view::MemoryView;
     use proto::digest::{Algorithm, Digest};
     use proto::identity::{NodeId, PeerKey, RegistryId};
@@ -169,8 +169,12 @@ mod tests {
             foreign_layers: Vec::new(),
             origin: None,
         };
-        let stored =
-            run(view, time_ms, ImageCommand::Put(PutImage { manifest, rules, provenance: None }).into());
+        let source = if rules == PushRules::Upstream { Source::former_cache() } else { Source::Push };
+        let stored = run(
+            view,
+            time_ms,
+            ImageCommand::Put(PutImage { manifest, rules, provenance: Some(source.into()) }).into(),
+        );
         assert!(matches!(stored, Response::ManifestStored { .. }), "{stored:?}");
     }
 

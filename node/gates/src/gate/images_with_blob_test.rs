@@ -8,7 +8,7 @@ use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Batch, Command, CommitBlob, PutManifest, Receipt, Response};
 use cluster_core::format_level::SupportedLevels;
-use cluster_core::record::RepositorySettings;
+use cluster_core::record::{RepositorySettings, Source};
 use cluster_core::view::{MemoryView, Visit};
 use proptest::prelude::*;
 use proto::digest::Algorithm;
@@ -133,8 +133,11 @@ impl TestState {
 
     fn push(&mut self, manifest: PutManifest) {
         manifest.blobs.iter().for_each(|(blob, _)| self.upload(&manifest.repository, *blob));
-        let response =
-            self.apply(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None }));
+        let response = self.apply(ImageCommand::Put(PutImage {
+            manifest,
+            rules: PushRules::Oci,
+            provenance: Some(Source::Push.into()),
+        }));
         assert!(matches!(response, Response::ManifestStored { .. }), "{response:?}");
     }
 

@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 
 use super::super::event::events;
-use super::tests::{at, create, digest, id, manifest, view};
+use super::tests::{activate, at, create, digest, id, manifest, old_put, remove, tag, untag, view};
 use super::*;
-use crate::command::image::{ImageCommand, ImageIdentifier, PushRules, PutImage};
+use crate::command::image::PushRules;
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::{Author, Batch, Command, RepositoryCommand};
-use crate::format_level::CLIENT_ADDRESSES;
-use crate::record::{Change, StorageClass};
+use crate::format_level::{CLIENT_ADDRESSES, NEXT};
+use crate::record::Change;
 use crate::state::apply_entry;
 use crate::view::MemoryView;
 
@@ -17,18 +18,7 @@ fn by(view: &mut MemoryView, command: Command) -> Response {
 }
 
 fn push(view: &mut MemoryView, content: &str, tags: &[&str]) {
-    by(
-        view,
-        Command::from(ImageCommand::Put(PutImage {
-            manifest: manifest("a", content, &[], tags),
-            rules: PushRules::Oci,
-            provenance: None,
-        })),
-    );
-}
-
-fn image_command(command: ImageCommand) -> Command {
-    Command::Image(Box::new(command))
+    by(view, Command::push(manifest("a", content, &[], tags)));
 }
 
 /// Returns the changes of all events after number `after`.
@@ -58,32 +48,21 @@ fn pushes_and_deletions_are_told_with_their_tags() {
         recorded_changes(&view, 3),
         [Change::ImagePushed(digest("n")), moved("latest", Some("m"), Some("n"))]
     );
-    by(
-        &mut view,
-        Command::from(ImageCommand::DeleteTag {
-            repository: id("a"),
-            tag: "latest".parse().unwrap(),
-            digest: None,
-        }),
-    );
+    by(&mut view, untag("latest"));
     assert_eq!(recorded_changes(&view, 5), [moved("latest", Some("n"), None)]);
-    let last = ImageIdentifier::Tag("v1".parse().unwrap());
-    by(&mut view, image_command(ImageCommand::Delete { repository: id("a"), image: last }));
+    by(&mut view, RemoveImage::of_user(id("a"), None, Removal::TagOrImage(tag("v1"))).into());
     assert_eq!(recorded_changes(&view, 6), [moved("v1", Some("m"), None), Change::ImageDeleted(digest("m"))]);
-    by(&mut view, Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") }));
+    by(&mut view, remove("m", Removal::Delete));
     assert_eq!(recorded_changes(&view, 8), [], "the image was deleted before");
 }
 
-/// Older releases can read entries before that level, and would write the events without the address.
 #[test]
-fn events_have_the_address_of_the_client_from_one_level_on() {
+fn events_have_the_address_of_the_client_except_in_old_entries() {
     let address = Some(IpAddr::from([10, 0, 0, 1]));
-    for (level, expected) in [(CLIENT_ADDRESSES - 1, None), (CLIENT_ADDRESSES, address)] {
+    for (level, expected) in [(CLIENT_ADDRESSES - 1, None), (CLIENT_ADDRESSES, address), (NEXT, address)] {
         let mut view = view();
-        let put =
-            PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: PushRules::Oci, provenance: None };
         let author = Author { address, ..Author::from("alice") };
-        let commands = vec![Command::from(ImageCommand::Put(put)).with_author(author)];
+        let commands = vec![old_put(PushRules::Oci, manifest("a", "m", &[], &["v1"])).with_author(author)];
         apply_entry(&mut view, 8, level, Batch { time_ms: 7, commands }).unwrap();
         let recorded = events(&view, 0, usize::MAX, |_| true).unwrap().items;
         assert_eq!(recorded.len(), 2);
@@ -95,15 +74,12 @@ fn events_have_the_address_of_the_client_from_one_level_on() {
 fn archiving_images_and_deleting_repositories_cause_events() {
     let mut view = view();
     push(&mut view, "m", &["v1"]);
-    for (target, change) in [
-        (StorageClass::Archived, Change::ImageArchived(digest("m"))),
-        (StorageClass::Active, Change::ImageRestored(digest("m"))),
-    ] {
-        let before = recorded_changes(&view, 0).len() as u64;
-        let set = ImageCommand::SetStorageClass { repository: id("a"), digest: digest("m"), target };
-        by(&mut view, image_command(set));
-        assert_eq!(recorded_changes(&view, before), [change]);
-    }
+    by(&mut view, remove("m", Removal::Archive));
+    by(&mut view, activate("m"));
+    assert_eq!(
+        recorded_changes(&view, 2),
+        [Change::ImageArchived(digest("m")), Change::ImageRestored(digest("m"))]
+    );
     let repository = |command| Command::Repository(Box::new(command));
     by(&mut view, repository(RepositoryCommand::Clear { repository: id("a"), limit: 9 }));
     by(&mut view, repository(RepositoryCommand::Delete { repository: id("a"), limit: 9 }));
@@ -116,14 +92,6 @@ fn archiving_images_and_deleting_repositories_cause_events() {
 fn commands_without_an_author_cause_no_events() {
     let mut view = view();
     create(&mut view, "b");
-    at(
-        &mut view,
-        7,
-        Command::from(ImageCommand::Put(PutImage {
-            manifest: manifest("a", "m", &[], &["v1"]),
-            rules: PushRules::Oci,
-            provenance: None,
-        })),
-    );
+    at(&mut view, 7, Command::push(manifest("a", "m", &[], &["v1"])));
     assert_eq!(recorded_changes(&view, 0), []);
 }

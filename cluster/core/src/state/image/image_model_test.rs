@@ -6,10 +6,11 @@ use proptest::prelude::*;
 use proto::digest::Digest;
 use proto::name::Tag;
 
-use super::tests::{at, digest, id, manifest, view};
+use super::tests::{at, digest, id, manifest, put_by, view};
 use super::*;
 use crate::command::Command;
-use crate::command::image::{ImageCommand, ImageIdentifier, PushRules, PutImage};
+use crate::command::image::{ImageCommand, PushRules};
+use crate::command::removal::{Removal, RemoveImage};
 use crate::key;
 use crate::record::{ManifestRecord, Record, StorageClass};
 use crate::state::tag;
@@ -24,68 +25,37 @@ fn children(content: &str) -> &'static [&'static str] {
     INDEXES.iter().find(|(index, _)| *index == content).map_or(&[], |(_, children)| *children)
 }
 
-#[derive(Clone, Debug)]
-enum Step {
-    Push(&'static str, &'static str, Vec<&'static str>),
-    Put(&'static str, &'static str, Vec<&'static str>),
-    Delete(&'static str, &'static str),
-    DeleteTag(&'static str, &'static str),
-    DeleteManifest(&'static str, &'static str),
-    Archive(&'static str, &'static str),
-}
-
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_command() -> impl Strategy<Value = Command> {
     let name = || prop::sample::select(vec!["a", "a/b"]);
     let content = || {
         let all = IMAGES.into_iter().chain(INDEXES.map(|(index, _)| index));
         prop::sample::select(all.collect::<Vec<_>>())
     };
     let tag = || prop::sample::select(vec!["v1", "v2", "v3"]);
-    let tags = || prop::collection::vec(tag(), 0..3);
+    let rules =
+        prop::sample::select(vec![PushRules::Oci, PushRules::Ecr, PushRules::Upstream, PushRules::Trash]);
+    let removal = prop::sample::select(vec![Removal::Delete, Removal::Trash, Removal::Archive]);
     prop_oneof![
-        4 => (name(), content(), tags()).prop_map(|(name, content, tags)| Step::Push(name, content, tags)),
-        2 => (name(), content(), tags()).prop_map(|(name, content, tags)| Step::Put(name, content, tags)),
-        2 => (name(), content()).prop_map(|(name, content)| Step::Delete(name, content)),
-        2 => (name(), tag()).prop_map(|(name, tag)| Step::DeleteTag(name, tag)),
-        2 => (name(), content()).prop_map(|(name, content)| Step::DeleteManifest(name, content)),
-        1 => (name(), content()).prop_map(|(name, content)| Step::Archive(name, content)),
+        6 => (name(), content(), prop::collection::vec(tag(), 0..3), rules)
+            .prop_map(|(name, content, tags, rules)| put_by(rules, manifest(name, content, children(content), &tags))),
+        4 => (name(), content(), removal, any::<bool>()).prop_map(|(name, content, removal, has_parts)| {
+            let parts = children(content).iter().filter(|_| has_parts).map(|part| digest(part).into()).collect();
+            RemoveImage { parts, ..RemoveImage::of_user(id(name), Some(digest(content)), removal) }.into()
+        }),
+        2 => (name(), tag(), any::<bool>()).prop_map(|(name, tag, keeps_image)| {
+            let tag = tag.parse().unwrap();
+            let removal = if keeps_image { Removal::Tags(vec![tag]) } else { Removal::TagOrImage(tag) };
+            RemoveImage::of_user(id(name), None, removal).into()
+        }),
+        1 => (name(), content()).prop_map(|(name, content)| {
+            ImageCommand::SetStorageClass { repository: id(name), digest: digest(content), target: StorageClass::Active }.into()
+        }),
     ]
 }
 
-fn command(step: Step) -> Command {
-    let image = |command| Command::Image(Box::new(command));
-    match step {
-        Step::Push(name, content, tags) => Command::from(ImageCommand::Put(PutImage {
-            manifest: manifest(name, content, children(content), &tags),
-            rules: PushRules::Oci,
-            provenance: None,
-        })),
-        Step::Put(name, content, tags) => {
-            let manifest = manifest(name, content, children(content), &tags);
-            image(ImageCommand::Put(PutImage { manifest, rules: PushRules::Ecr, provenance: None }))
-        }
-        Step::Delete(name, content) => {
-            let image_name = ImageIdentifier::Digest(digest(content));
-            image(ImageCommand::Delete { repository: id(name), image: image_name })
-        }
-        Step::DeleteTag(name, tag) => {
-            let image_name = ImageIdentifier::Tag(tag.parse().unwrap());
-            image(ImageCommand::Delete { repository: id(name), image: image_name })
-        }
-        Step::DeleteManifest(name, content) => {
-            Command::from(ImageCommand::DeleteManifest { repository: id(name), digest: digest(content) })
-        }
-        Step::Archive(name, content) => image(ImageCommand::SetStorageClass {
-            repository: id(name),
-            digest: digest(content),
-            target: StorageClass::Archived,
-        }),
-    }
-}
-
-fn run(view: &mut MemoryView, steps: Vec<Step>) {
-    for (number, step) in (1..).zip(steps) {
-        at(view, number / 3, command(step));
+fn run(view: &mut MemoryView, commands: Vec<Command>) {
+    for (number, command) in (1..).zip(commands) {
+        at(view, number / 3, command);
     }
 }
 
@@ -167,7 +137,7 @@ fn check_listings(view: &MemoryView, limit: usize) {
 proptest! {
     #[test]
     fn rows_are_those_of_the_manifests_after_any_commands(
-        steps in prop::collection::vec(any_step(), 1..60), limit in 1usize..4
+        steps in prop::collection::vec(any_command(), 1..60), limit in 1usize..4
     ) {
         let mut view = view();
         run(&mut view, steps);
@@ -188,8 +158,8 @@ proptest! {
 
     #[test]
     fn a_page_begins_where_the_last_one_ended_whatever_comes_and_goes_between(
-        before in prop::collection::vec(any_step(), 1..30),
-        between in prop::collection::vec(any_step(), 1..10),
+        before in prop::collection::vec(any_command(), 1..30),
+        between in prop::collection::vec(any_command(), 1..10),
         limit in 1usize..4,
     ) {
         let mut view = view();
@@ -198,8 +168,8 @@ proptest! {
         let stayed: BTreeSet<Digest> = list(&view, "a", 1).iter().map(|listed| listed.digest).collect();
         let pushed: BTreeMap<Digest, u64> = in_order(&view, "a").into_iter().map(|(at, of)| (of, at)).collect();
         let time = 1000;
-        for step in between {
-            at(&mut view, time, command(step));
+        for command in between {
+            at(&mut view, time, command);
         }
         let mut listed_digests: BTreeSet<Digest> = first.items.iter().map(|listed| listed.digest).collect();
         let mut after = first.next;

@@ -10,14 +10,15 @@ use proto::upload::UploadId;
 
 use super::super::{apply as apply_batch, referrer};
 use super::*;
-use crate::command::image::{ImageCommand, ImageIdentifier, PushRules, PutImage};
+use crate::command::image::{ImageCommand, PushRules, PutImage};
 use crate::command::node::{AddNode, Admission, DiskState, NodeCommand, NodeInfo, UpdateNode};
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::repository::{CreateRepository, DocumentCondition, PutRegistryDocument};
 use crate::command::{
     Batch, Command, CommitBlob, ImageRefusal, PutManifest, Receipt, RepositoryCommand, RepositoryRefusal,
 };
-use crate::format_level::SupportedLevels;
-use crate::record::{ManifestOrigin, RegistryDocument, RepositorySettings, StorageClass};
+use crate::format_level::{self, SupportedLevels};
+use crate::record::{ManifestOrigin, RegistryDocument, RepositorySettings, Source, StorageClass};
 use crate::state::counting_view::CountingView;
 use crate::state::tag::{first_tag_of_manifest, tag_records_with_prefix};
 use crate::view::MemoryView;
@@ -47,12 +48,17 @@ fn node_info(newest: u32) -> NodeInfo {
 
 /// Creates a cluster with one node of this release, and the repositories `a` and `a/b`.
 pub(in crate::state) fn view() -> MemoryView {
+    old_view(format_level::NEXT)
+}
+
+/// Like [`view`], with a node of an earlier level. Only for tests of old log entries.
+pub(in crate::state) fn old_view(level: u32) -> MemoryView {
     let mut view = MemoryView::default();
     let add = AddNode {
         node: node(),
         public_key: PeerKey::new([1; 32]),
         region: "r".parse().unwrap(),
-        info: node_info(6),
+        info: node_info(level),
         incarnation: 1,
         admission: Admission::FirstNode,
     };
@@ -126,37 +132,67 @@ pub(in crate::state) fn commit(view: &mut MemoryView, content: &str) {
 }
 
 pub(in crate::state) fn push(view: &mut MemoryView, time_ms: u64, manifest: PutManifest) -> Response {
-    at(
-        view,
-        time_ms,
-        Command::from(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None })),
-    )
+    at(view, time_ms, Command::push(manifest))
 }
 
-fn run(view: &mut MemoryView, command: ImageCommand) -> Response {
-    at(view, 0, Command::Image(Box::new(command)))
+/// Returns the command of a client or, with [`PushRules::Upstream`], of a cache.
+pub(super) fn put_by(rules: PushRules, manifest: PutManifest) -> Command {
+    let source =
+        if rules == PushRules::Upstream { Source::Cache(Some("hub/a".to_owned())) } else { Source::Push };
+    ImageCommand::Put(PutImage { manifest, rules, provenance: Some(source.into()) }).into()
+}
+
+/// Like [`put_by`], for an entry before [`format_level::KEEPING`].
+pub(super) fn old_put(rules: PushRules, manifest: PutManifest) -> Command {
+    ImageCommand::Put(PutImage { manifest, rules, provenance: None }).into()
+}
+
+/// Returns the command with which a user removes an image of the repository `a`.
+pub(super) fn remove(content: &str, removal: Removal) -> Command {
+    RemoveImage::of_user(id("a"), Some(digest(content)), removal).into()
+}
+
+pub(super) fn untag(name: &str) -> Command {
+    RemoveImage::of_user(id("a"), None, Removal::Tags(vec![tag(name)])).into()
+}
+
+pub(super) fn activate(content: &str) -> Command {
+    ImageCommand::SetStorageClass {
+        repository: id("a"),
+        digest: digest(content),
+        target: StorageClass::Active,
+    }
+    .into()
+}
+
+/// Returns the response to the removal of an image with these tags.
+pub(super) fn removed(content: &str, tags: &[&str]) -> Response {
+    Response::ImagesDeleted(delete::names(digest(content), tags.iter().copied().map(tag).collect()))
 }
 
 fn put(view: &mut MemoryView, manifest: PutManifest) -> Response {
-    run(view, ImageCommand::Put(PutImage { manifest, rules: PushRules::Ecr, provenance: None }))
+    at(view, 0, put_by(PushRules::Ecr, manifest))
 }
 
-fn delete(view: &mut MemoryView, image: ImageIdentifier) -> Response {
-    run(view, ImageCommand::Delete { repository: id("a"), image })
+fn delete(view: &mut MemoryView, content: &str) -> Response {
+    at(view, 0, remove(content, Removal::Delete))
 }
 
-fn set_class(view: &mut MemoryView, time_ms: u64, content: &str, target: StorageClass) -> Response {
-    let set = ImageCommand::SetStorageClass { repository: id("a"), digest: digest(content), target };
-    at(view, time_ms, Command::Image(Box::new(set)))
+fn delete_by_tag(view: &mut MemoryView, name: &str) -> Response {
+    at(view, 0, RemoveImage::of_user(id("a"), None, Removal::TagOrImage(tag(name))).into())
+}
+
+fn archive(view: &mut MemoryView, time_ms: u64, content: &str) -> Response {
+    at(view, time_ms, remove(content, Removal::Archive))
 }
 
 fn pull(view: &mut MemoryView, contents: &[&str], at_ms: u64) {
     let pull = |content: &&str| Pull { repository: id("a"), digest: digest(content), at_ms };
-    let recorded = run(view, ImageCommand::RecordPulls(contents.iter().map(pull).collect()));
+    let recorded = at(view, 0, ImageCommand::RecordPulls(contents.iter().map(pull).collect()).into());
     assert_eq!(recorded, Response::ImageChanged);
 }
 
-fn tag(text: &str) -> Tag {
+pub(super) fn tag(text: &str) -> Tag {
     text.parse().unwrap()
 }
 
@@ -223,12 +259,11 @@ fn put_image_wants_its_blobs_as_every_push_does() {
 fn a_tag_is_removed_and_with_the_last_one_the_image() {
     let mut view = view();
     push(&mut view, 0, manifest("a", "m", &[], &["v1", "v2"]));
-    let removed = |name| Response::ImagesDeleted(vec![(digest("m"), Some(tag(name)))]);
-    assert_eq!(delete(&mut view, ImageIdentifier::Tag(tag("v1"))), removed("v1"));
+    assert_eq!(delete_by_tag(&mut view, "v1"), removed("m", &["v1"]));
     assert!(is_stored(&view, "m"));
-    assert_eq!(delete(&mut view, ImageIdentifier::Tag(tag("v2"))), removed("v2"));
+    assert_eq!(delete_by_tag(&mut view, "v2"), removed("m", &["v2"]));
     assert!(!is_stored(&view, "m"));
-    assert_eq!(delete(&mut view, ImageIdentifier::Tag(tag("v2"))), refused(ImageRefusal::NotFound));
+    assert_eq!(delete_by_tag(&mut view, "v2"), refused(ImageRefusal::NotFound));
 }
 
 #[test]
@@ -236,14 +271,11 @@ fn by_its_digest_an_image_goes_with_all_its_tags() {
     let mut view = view();
     push(&mut view, 0, manifest("a", "m", &[], &["v1", "v2"]));
     push(&mut view, 0, manifest("a", "untagged", &[], &[]));
-    let both = vec![(digest("m"), Some(tag("v1"))), (digest("m"), Some(tag("v2")))];
-    assert_eq!(delete(&mut view, ImageIdentifier::Digest(digest("m"))), Response::ImagesDeleted(both));
-    let untagged_deleted = Response::ImagesDeleted(vec![(digest("untagged"), None)]);
-    assert_eq!(delete(&mut view, ImageIdentifier::Digest(digest("untagged"))), untagged_deleted);
+    assert_eq!(delete(&mut view, "m"), removed("m", &["v1", "v2"]));
+    assert_eq!(delete(&mut view, "untagged"), removed("untagged", &[]));
     for content in ["m", "untagged"] {
         assert!(!is_stored(&view, content));
-        let again = delete(&mut view, ImageIdentifier::Digest(digest(content)));
-        assert_eq!(again, refused(ImageRefusal::NotFound));
+        assert_eq!(delete(&mut view, content), refused(ImageRefusal::NotFound));
     }
 }
 
@@ -252,11 +284,10 @@ fn a_tag_and_a_digest_that_do_not_agree_remove_nothing() {
     let mut view = view();
     push(&mut view, 0, manifest("a", "m", &[], &["v1", "v2"]));
     push(&mut view, 0, manifest("a", "n", &[], &["w"]));
-    let mut both =
-        |content, name| delete(&mut view, ImageIdentifier::DigestAndTag(digest(content), tag(name)));
+    let mut both = |content, name| at(&mut view, 0, remove(content, Removal::TagOrImage(tag(name))));
     assert_eq!(both("n", "v1"), refused(ImageRefusal::TagDoesNotMatchDigest));
     assert_eq!(both("n", "no"), refused(ImageRefusal::NotFound));
-    assert_eq!(both("m", "v1"), Response::ImagesDeleted(vec![(digest("m"), Some(tag("v1")))]));
+    assert_eq!(both("m", "v1"), removed("m", &["v1"]));
     assert!(is_stored(&view, "m"), "the image has another tag");
 }
 
@@ -266,36 +297,29 @@ fn a_child_stays_until_its_last_index_is_gone() {
     push(&mut view, 0, manifest("a", "m", &[], &["v1", "v2"]));
     push(&mut view, 0, manifest("a", "index1", &["m"], &["i"]));
     push(&mut view, 0, manifest("a", "index2", &["m"], &[]));
-    let child = || ImageIdentifier::Digest(digest("m"));
     let referenced = |by| refused(ImageRefusal::ReferencedByIndex(digest(by)));
     let first = if digest("index1") < digest("index2") { "index1" } else { "index2" };
-    assert_eq!(delete(&mut view, child()), referenced(first));
-    let one_of_two = delete(&mut view, ImageIdentifier::Tag(tag("v1")));
-    assert!(matches!(one_of_two, Response::ImagesDeleted(_)), "{one_of_two:?}");
-    assert_eq!(delete(&mut view, ImageIdentifier::Tag(tag("v2"))), referenced(first));
-    delete(&mut view, ImageIdentifier::Tag(tag("i")));
-    assert_eq!(delete(&mut view, child()), referenced("index2"));
+    assert_eq!(delete(&mut view, "m"), referenced(first));
+    assert_eq!(delete_by_tag(&mut view, "v1"), removed("m", &["v1"]));
+    assert_eq!(delete_by_tag(&mut view, "v2"), referenced(first));
+    delete_by_tag(&mut view, "i");
+    assert_eq!(delete(&mut view, "m"), referenced("index2"));
     // The index is not in the other repository.
     create(&mut view, "b");
     push(&mut view, 0, manifest("b", "m", &[], &[]));
-    let elsewhere = ImageCommand::Delete { repository: id("b"), image: child() };
-    assert!(matches!(run(&mut view, elsewhere), Response::ImagesDeleted(_)));
-    let of_oci =
-        Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("index2") });
-    assert_eq!(at(&mut view, 0, of_oci), Response::Deleted);
-    let tag_deleted = Response::ImagesDeleted(vec![(digest("m"), Some(tag("v2")))]);
-    assert_eq!(delete(&mut view, child()), tag_deleted);
+    let elsewhere = RemoveImage::of_user(id("b"), Some(digest("m")), Removal::Delete);
+    assert_eq!(at(&mut view, 0, elsewhere.into()), removed("m", &[]));
+    assert_eq!(delete(&mut view, "index2"), removed("index2", &[]));
+    assert_eq!(delete(&mut view, "m"), removed("m", &["v2"]));
 }
 
 #[test]
-fn oci_deletes_a_child_and_the_referrers_of_a_subject_stay() {
+fn referrers_that_a_deletion_does_not_name_stay() {
     let mut view = view();
     push(&mut view, 0, manifest("a", "m", &[], &[]));
-    push(&mut view, 0, manifest("a", "index", &["m"], &[]));
     let subject = Some(digest("m"));
     push(&mut view, 0, PutManifest { subject, ..manifest("a", "signature", &[], &[]) });
-    let of_oci = Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") });
-    assert_eq!(at(&mut view, 0, of_oci), Response::Deleted);
+    assert_eq!(delete(&mut view, "m"), removed("m", &[]));
     let remaining = referrer::referrers(&view, &id("a"), &digest("m"), None, None, 9).unwrap();
     assert_eq!(remaining.items.len(), 1);
 }
@@ -305,24 +329,22 @@ fn an_archived_image_says_when_and_comes_back_by_command_or_push() {
     let mut view = view();
     push(&mut view, 1, manifest("a", "m", &[], &["v1"]));
     assert_eq!(state_of(&view, "m"), ImageState::default());
-    assert_eq!(set_class(&mut view, 2, "m", StorageClass::Archived), Response::ImageChanged);
+    assert_eq!(archive(&mut view, 2, "m"), removed("m", &["v1"]));
     let archived = ImageState { class: StorageClass::Archived, archived_ms: Some(2), ..Default::default() };
     assert_eq!(state_of(&view, "m"), archived);
-    assert_eq!(set_class(&mut view, 3, "m", StorageClass::Archived), Response::ImageChanged);
+    assert_eq!(archive(&mut view, 3, "m"), Response::ImagesDeleted(Vec::new()));
     assert_eq!(state_of(&view, "m"), archived, "the image was archived before");
-    set_class(&mut view, 4, "m", StorageClass::Active);
+    at(&mut view, 4, activate("m"));
     let active = ImageState { class: StorageClass::Active, activated_ms: Some(4), ..archived };
     assert_eq!(state_of(&view, "m"), active);
     for (time_ms, dialect) in [(5, PushRules::Ecr), (7, PushRules::Oci)] {
-        set_class(&mut view, time_ms, "m", StorageClass::Archived);
-        let put = PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: dialect, provenance: None };
-        let again = at(&mut view, time_ms + 1, Command::Image(Box::new(ImageCommand::Put(put))));
-        assert_eq!(again, MOVED);
+        archive(&mut view, time_ms, "m");
+        assert_eq!(at(&mut view, time_ms + 1, put_by(dialect, manifest("a", "m", &[], &["v1"]))), MOVED);
         let state = state_of(&view, "m");
         assert_eq!((state.class, state.activated_ms), (StorageClass::Active, Some(time_ms + 1)));
         assert_eq!(state.archived_ms, Some(time_ms));
     }
-    let unknown = set_class(&mut view, 9, "no", StorageClass::Archived);
+    let unknown = archive(&mut view, 9, "no");
     assert_eq!(unknown, refused(ImageRefusal::NotFound));
 }
 
@@ -332,13 +354,13 @@ fn an_index_is_archived_before_its_children() {
     push(&mut view, 1, manifest("a", "m", &[], &[]));
     push(&mut view, 1, manifest("a", "index1", &["m"], &[]));
     push(&mut view, 1, manifest("a", "index2", &["m"], &[]));
-    set_class(&mut view, 2, "index1", StorageClass::Archived);
-    let too_early = set_class(&mut view, 3, "m", StorageClass::Archived);
+    archive(&mut view, 2, "index1");
+    let too_early = archive(&mut view, 3, "m");
     assert_eq!(too_early, refused(ImageRefusal::IndexNotArchived(digest("index2"))));
-    set_class(&mut view, 4, "index2", StorageClass::Archived);
-    assert_eq!(set_class(&mut view, 5, "m", StorageClass::Archived), Response::ImageChanged);
+    archive(&mut view, 4, "index2");
+    assert_eq!(archive(&mut view, 5, "m"), removed("m", &[]));
     assert_eq!(state_of(&view, "m").archived_ms, Some(5));
-    let child = delete(&mut view, ImageIdentifier::Digest(digest("m")));
+    let child = delete(&mut view, "m");
     assert!(matches!(child, Response::ImageRefused(ImageRefusal::ReferencedByIndex(_))), "{child:?}");
 }
 
@@ -373,23 +395,10 @@ fn the_state_of_an_image_goes_with_it() {
     push(&mut view, 1, manifest("a", "m", &[], &["v"]));
     let fresh = view.clone();
     pull(&mut view, &["m"], 1);
-    set_class(&mut view, 1, "m", StorageClass::Archived);
-    delete(&mut view, ImageIdentifier::Digest(digest("m")));
+    archive(&mut view, 1, "m");
+    delete(&mut view, "m");
     push(&mut view, 1, manifest("a", "m", &[], &["v"]));
     assert_eq!(view, fresh);
-}
-
-/// Such a state exists if a release without these rows has deleted and stored the image.
-#[test]
-fn a_state_that_was_left_over_is_not_that_of_the_next_push() {
-    let mut view = view();
-    push(&mut view, 1, manifest("a", "m", &[], &[]));
-    set_class(&mut view, 2, "m", StorageClass::Archived);
-    restart(&mut view, 4, 2);
-    let of_oci = Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") });
-    assert_eq!(at(&mut view, 3, of_oci), Response::Deleted);
-    push(&mut view, 4, manifest("a", "m", &[], &[]));
-    assert_eq!(state_of(&view, "m"), ImageState::default());
 }
 
 #[test]
@@ -443,35 +452,29 @@ fn quotas_hold_for_new_images_and_tags_and_not_for_what_is_there() {
     assert_eq!(push(&mut view, 2, manifest("a", "y", &[], &["1", "2", "3"])), refused(Quota::Tags));
     assert!(is_stored(push(&mut view, 2, manifest("a", "y", &[], &["1", "2"]))), "the tags only move");
     // Archived images are not counted until they are pushed again.
-    set_class(&mut view, 3, "x", StorageClass::Archived);
+    archive(&mut view, 3, "x");
     assert!(is_stored(push(&mut view, 3, manifest("a", "z", &[], &[]))));
     assert_eq!(push(&mut view, 3, manifest("a", "x", &[], &[])), refused(Quota::Images));
-    delete(&mut view, ImageIdentifier::Digest(digest("z")));
+    delete(&mut view, "z");
     assert!(is_stored(push(&mut view, 3, manifest("a", "x", &[], &[]))));
 }
 
 #[test]
-fn an_image_can_have_more_tags_once_all_nodes_allow_them() {
-    let mut view = view();
+fn old_entries_keep_the_lower_limit_of_tags() {
     let names: Vec<String> = (0..1001).map(|number| number.to_string()).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let tagged = |tags: &[&str]| manifest("a", "x", &[], tags);
-    assert!(matches!(push(&mut view, 1, tagged(&names[..1000])), Response::ManifestStored { .. }));
-    assert_eq!(push(&mut view, 1, tagged(&names)), refused(ImageRefusal::OverQuota(Quota::Tags)));
-    restart(&mut view, crate::format_level::MORE_TAGS, 2);
-    assert!(matches!(push(&mut view, 1, tagged(&names)), Response::ManifestStored { .. }));
+    let tagged = |count| old_put(PushRules::Oci, manifest("a", "x", &[], &names[..count]));
+    let mut old = old_view(format_level::MORE_TAGS - 1);
+    assert_eq!(at(&mut old, 1, tagged(1000)), STORED);
+    assert_eq!(at(&mut old, 1, tagged(1001)), refused(ImageRefusal::OverQuota(Quota::Tags)));
+    assert_eq!(at(&mut old_view(format_level::MORE_TAGS), 1, tagged(1001)), STORED);
 }
 
 #[test]
 fn what_somebody_pushed_stays_whatever_comes_from_upstream() {
     let mut view = view();
     let from_upstream = |view: &mut MemoryView, content: &str, tags: &[&str]| {
-        let put = PutImage {
-            manifest: manifest("a", content, &[], tags),
-            rules: PushRules::Upstream,
-            provenance: None,
-        };
-        let response = run(view, ImageCommand::Put(put));
+        let response = at(view, 0, put_by(PushRules::Upstream, manifest("a", content, &[], tags)));
         assert!(matches!(response, Response::ManifestStored { .. }), "{response:?}");
     };
     let stands_for = |view: &MemoryView, name: &str| {
@@ -482,10 +485,11 @@ fn what_somebody_pushed_stays_whatever_comes_from_upstream() {
     from_upstream(&mut view, "new", &["latest", "theirs"]);
     assert_eq!(stands_for(&view, "latest"), digest("own"));
     assert_eq!(stands_for(&view, "theirs"), digest("new"));
-    // A client that pushes an image from upstream makes it the repository's own.
+    // A client that pushes an image from upstream keeps it from eviction. Its tags still follow upstream.
     push(&mut view, 2, manifest("a", "new", &[], &[]));
     from_upstream(&mut view, "newest", &["theirs"]);
-    assert_eq!(stands_for(&view, "theirs"), digest("new"));
+    assert_eq!(stands_for(&view, "theirs"), digest("newest"));
+    assert_eq!(["new", "newest"].map(|content| state_of(&view, content).is_evictable()), [false, true]);
 }
 
 #[test]
@@ -531,7 +535,7 @@ fn lists_read_no_more_if_there_are_ten_times_as_many_images_and_tags() {
 }
 
 #[test]
-fn who_pushed_an_image_is_recorded_once_all_nodes_know_how() {
+fn who_first_pushed_an_image_is_recorded() {
     let mut view = view();
     let origin = ManifestOrigin { pushed_by: "alice".to_owned(), platform: "linux/arm64".parse().ok() };
     let with_origin =
@@ -539,9 +543,6 @@ fn who_pushed_an_image_is_recorded_once_all_nodes_know_how() {
     let recorded = |view: &MemoryView, content| {
         image(view, &id("a"), &digest(content)).unwrap().unwrap().manifest.origin
     };
-    let early = push(&mut view, 1, with_origin("old"));
-    assert!(matches!(early, Response::NotSupportedYet { .. }), "{early:?}");
-    restart(&mut view, crate::format_level::MANIFEST_ORIGINS, 2);
     push(&mut view, 1, with_origin("new"));
     assert_eq!(recorded(&view, "new"), Some(origin.clone()));
     // Pushing the same image again does not change who pushed it first.

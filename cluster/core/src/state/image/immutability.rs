@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
     use crate::command::{Command, InitCluster, Response};
-    use crate::state::image::tests::{at, id, restart, view};
+    use crate::state::image::tests::{at, id, view};
 
     #[test]
     fn patterns_add_up_in_their_regions() {
@@ -84,7 +84,6 @@ mod tests {
             is_incomplete: false,
         };
         at(&mut view, 1, Command::InitCluster(init));
-        restart(&mut view, crate::format_level::PATTERN_PROTECTIONS, 2);
         for (pattern, tag, all_regions) in [("*", "v*", true), ("pay/*", "rc*", false), ("all/*", "*", false)]
         {
             let rule = ImmutableTags { tags: vec![tag.parse().unwrap()], all_regions };

@@ -4,13 +4,12 @@ use proto::name::Tag;
 use proto::settings::DocumentId;
 
 use super::super::images;
-use super::super::tests::{at, digest, id, manifest, push, restart, view};
+use super::super::tests::{at, digest, id, manifest, push, untag, view};
 use super::*;
 use crate::command::Command;
 use crate::command::RepositoryCommand;
 use crate::command::image::ImageCommand;
 use crate::command::repository::{DocumentCondition, PutRegistryDocument};
-use crate::format_level;
 use crate::state::tag;
 use crate::view::MemoryView;
 
@@ -22,7 +21,6 @@ fn name() -> DocumentId {
 
 fn with_import() -> MemoryView {
     let mut view = view();
-    restart(&mut view, format_level::IMPORTS, 2);
     let put = PutRegistryDocument {
         registry: id("a").registry,
         kind: RegistryDocument::Import,
@@ -85,9 +83,7 @@ fn tags_that_were_pushed_or_deleted_here_stay_so() {
     let tags = ["follows", "pushed", "deleted"];
     import(&mut view, "first", &tags, Some(10));
     push(&mut view, NOW_MS, manifest("a", "own", &[], &["pushed"]));
-    let delete =
-        ImageCommand::DeleteTag { repository: id("a"), tag: "deleted".parse().unwrap(), digest: None };
-    at(&mut view, NOW_MS, delete.into());
+    at(&mut view, NOW_MS, untag("deleted"));
     import(&mut view, "second", &tags, Some(20));
     assert_eq!(tags.map(|tag| target(&view, tag)), [Some(digest("second")), Some(digest("own")), None]);
 }

@@ -90,11 +90,12 @@ fn record<V: ViewMut>(
 
 #[cfg(test)]
 mod tests {
-    use proto::lifecycle::Action;
-
-    use super::super::tests::{at, digest, id, manifest, push, restart, view};
+    use super::super::tests::{
+        at, digest, id, manifest, old_put, old_view, push, put_by, restart, untag, view,
+    };
     use super::*;
-    use crate::command::image::{DeleteOrArchive, ImageCommand, Pull, PushRules, PutImage};
+    use crate::command::image::{ImageCommand, Pull, PushRules};
+    use crate::command::removal::{Planned, Removal, RemoveImage};
     use crate::command::{Batch, Command, ImageRefusal, Response};
     use crate::state::apply_entry;
     use crate::view::MemoryView;
@@ -102,7 +103,6 @@ mod tests {
     /// Returns a state with the platform `arm` in the index `inner`, which is in the index `outer` with the tag `v1`.
     fn nested() -> MemoryView {
         let mut view = view();
-        restart(&mut view, format_level::IMAGE_USE, 2);
         push(&mut view, 1, manifest("a", "arm", &[], &[]));
         push(&mut view, 1, manifest("a", "inner", &["arm", "absent"], &[]));
         push(&mut view, 1, manifest("a", "outer", &["inner"], &["v1"]));
@@ -114,21 +114,12 @@ mod tests {
     }
 
     fn put(content: &str, rules: PushRules) -> Command {
-        ImageCommand::Put(PutImage {
-            manifest: manifest("a", content, &[], &["v1"]),
-            rules,
-            provenance: None,
-        })
-        .into()
+        put_by(rules, manifest("a", content, &[], &["v1"]))
     }
 
     fn pull(content: &str) -> Command {
         ImageCommand::RecordPulls(vec![Pull { repository: id("a"), digest: digest(content), at_ms: 5 }])
             .into()
-    }
-
-    fn untag() -> Command {
-        ImageCommand::DeleteTag { repository: id("a"), tag: "v1".parse().unwrap(), digest: None }.into()
     }
 
     #[test]
@@ -138,7 +129,7 @@ mod tests {
             (put("outer", PushRules::Oci), 5, None),
             (put("outer", PushRules::Upstream), 1, None),
             (put("other", PushRules::Ecr), 1, Some(5)),
-            (untag(), 1, Some(5)),
+            (untag("v1"), 1, Some(5)),
         ] {
             let mut view = nested();
             at(&mut view, 5, command.clone());
@@ -154,18 +145,12 @@ mod tests {
             let mut view = nested();
             at(&mut view, 5, command);
             let mut expire = |idle_since_ms| {
-                let change = DeleteOrArchive {
-                    repository: id("a"),
-                    digest: digest("outer"),
-                    tags: vec!["v1".parse().unwrap()],
-                    pushed_ms: 1,
-                    activated_ms: None,
-                    last_pull_ms: None,
-                    idle_since_ms,
-                    action: Action::Expire,
-                    only_tags: Vec::new(),
-                };
-                at(&mut view, 6, ImageCommand::DeleteOrArchive(change).into())
+                let image = Some(Planned { idle_since_ms, ..digest("outer").into() });
+                at(
+                    &mut view,
+                    6,
+                    RemoveImage { image, ..RemoveImage::of_user(id("a"), None, Removal::Trash) }.into(),
+                )
             };
             assert_eq!(expire(Some(1)), Response::ImageRefused(ImageRefusal::Changed));
             assert!(matches!(expire(Some(5)), Response::ImagesDeleted(_)));
@@ -173,12 +158,13 @@ mod tests {
     }
 
     #[test]
-    fn records_are_those_of_older_releases_while_these_can_read_the_entry() {
-        let mut view = nested();
-        let commands = vec![put("outer", PushRules::Oci), untag()];
+    fn old_entries_record_no_repeated_push_and_no_lost_tag() {
+        let mut view = old_view(format_level::IMAGE_USE);
+        let put = |content| old_put(PushRules::Oci, manifest("a", content, &[], &["v1"]));
+        let commands = vec![put("outer"), put("outer"), put("other")];
         apply_entry(&mut view, 8, format_level::IMAGE_USE - 1, Batch { time_ms: 5, commands }).unwrap();
         assert_eq!(outer(&view).state, ImageState::default());
-        at(&mut view, 5, put("outer", PushRules::Oci));
+        at(&mut view, 5, put("outer"));
         restart(&mut view, format_level::IMAGE_USE - 1, 3);
         at(&mut view, 5, pull("outer"));
         assert_eq!(outer(&view).state, ImageState { last_pull_ms: Some(5), ..ImageState::default() });

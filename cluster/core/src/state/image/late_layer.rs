@@ -77,11 +77,14 @@ fn add<V: ViewMut>(view: &mut V, id: &RepositoryId, digest: &Digest) -> StateRes
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{at, commit, digest, id, manifest as new_manifest, push, restart, view};
+    use super::super::tests::{
+        at, commit, digest, id, manifest as new_manifest, old_put, old_view, push, remove, removed, view,
+    };
     use super::*;
-    use crate::command::image::ImageCommand;
+    use crate::command::image::{ImageCommand, PushRules};
+    use crate::command::removal::Removal;
     use crate::command::repository::{DocumentCondition, PutRegistryDocument};
-    use crate::command::{Batch, Command, MountBlob, PutManifest, RepositoryCommand, Response};
+    use crate::command::{Batch, Command, MountBlob, PutManifest, RepositoryCommand};
     use crate::record::JobDocument;
     use crate::state::apply_entry;
     use crate::view::MemoryView;
@@ -111,26 +114,24 @@ mod tests {
     }
 
     /// Pushes an index and a manifest that name the layer `x`, and then the layer.
-    fn push_late(view: &mut MemoryView) {
-        push(view, 1, new_manifest("a", "cache", &["x", "y"], &[]));
+    fn push_late(view: &mut MemoryView, put: fn(PutManifest) -> Command) {
+        at(view, 1, put(new_manifest("a", "cache", &["x", "y"], &[])));
         let foreign_layers = vec![digest("x")];
-        push(view, 1, PutManifest { foreign_layers, ..new_manifest("a", "m", &[], &[]) });
+        at(view, 1, put(PutManifest { foreign_layers, ..new_manifest("a", "m", &[], &[]) }));
         commit(view, "x");
     }
 
     #[test]
     fn a_layer_that_comes_late_belongs_to_the_manifests_that_name_it() {
         let mut view = view();
-        restart(&mut view, format_level::LATE_LAYERS, 1);
         let before = view.clone();
-        push_late(&mut view);
+        push_late(&mut view, Command::push);
         commit(&mut view, "x");
         assert_eq!(references(&view), Some(2));
         for content in ["cache", "m"] {
             let record = manifest(&view, &id("a"), &digest(content)).unwrap().expect("a manifest");
             assert_eq!(record.blobs, [digest("x")], "{content}");
-            let delete = ImageCommand::DeleteManifest { repository: id("a"), digest: digest(content) };
-            assert_eq!(at(&mut view, 1, Command::from(delete)), Response::Deleted);
+            assert_eq!(at(&mut view, 1, remove(content, Removal::Delete)), removed(content, &[]));
         }
         assert_eq!(references(&view), Some(0));
         let rows = |view: &MemoryView| view.iter().filter(|(key, _)| key.starts_with(b"I")).count();
@@ -140,8 +141,7 @@ mod tests {
     #[test]
     fn a_replication_copies_manifests_again_when_their_layers_arrive() {
         let mut view = view();
-        restart(&mut view, format_level::LATE_LAYER_EVENTS, 1);
-        push_late(&mut view);
+        push_late(&mut view, Command::push);
         assert_eq!(changes(&view), [], "no job copies images");
 
         replicate(&mut view);
@@ -166,7 +166,6 @@ mod tests {
         let link = ImageCommand::LinkBlob { repository: repository.clone(), digest: layer };
         for command in [ImageCommand::MountBlob(mount), link] {
             let mut view = view();
-            restart(&mut view, format_level::LATE_LAYERS, 1);
             commit(&mut view, "x");
             push(&mut view, 1, new_manifest("a/b", "cache", &["x"], &[]));
             at(&mut view, 1, Command::from(command));
@@ -176,20 +175,23 @@ mod tests {
     }
 
     #[test]
-    fn late_layers_cause_no_events_while_a_node_records_none() {
-        for (level, events) in [(format_level::LATE_LAYERS, 0), (format_level::LATE_LAYER_EVENTS, 2)] {
-            let mut view = view();
-            restart(&mut view, level, 1);
+    fn old_entries_add_no_late_layer_or_cause_no_event() {
+        use format_level::{LATE_LAYER_EVENTS, LATE_LAYERS};
+        for (level, links, events) in
+            [(LATE_LAYERS - 1, 0, 0), (LATE_LAYERS, 2, 0), (LATE_LAYER_EVENTS, 2, 2)]
+        {
+            let mut view = old_view(level);
             replicate(&mut view);
-            push_late(&mut view);
-            assert_eq!((references(&view), changes(&view).len()), (Some(2), events), "level {level}");
+            push_late(&mut view, |manifest| old_put(PushRules::Oci, manifest));
+            assert_eq!((references(&view), changes(&view).len()), (Some(links), events), "level {level}");
+            let record = manifest(&view, &id("a"), &digest("m")).unwrap().expect("a manifest");
+            assert_eq!(record.foreign_layers.is_empty(), level < LATE_LAYERS);
         }
     }
 
     #[test]
-    fn an_entry_that_an_older_release_can_read_causes_no_events() {
+    fn an_old_entry_causes_no_event_in_a_newer_cluster() {
         let mut view = view();
-        restart(&mut view, format_level::LATE_LAYER_EVENTS, 1);
         replicate(&mut view);
         commit(&mut view, "x");
         push(&mut view, 1, new_manifest("a/b", "cache", &["x"], &[]));
@@ -200,15 +202,5 @@ mod tests {
             apply_entry(&mut view, 8, level, batch()).unwrap();
             assert_eq!(changes(&view).len(), events, "level {level}");
         }
-    }
-
-    #[test]
-    fn nodes_of_older_releases_have_the_same_state() {
-        let mut view = view();
-        restart(&mut view, format_level::LATE_LAYERS - 1, 1);
-        push_late(&mut view);
-        assert_eq!(references(&view), Some(0));
-        let record = manifest(&view, &id("a"), &digest("m")).unwrap().expect("a manifest");
-        assert!(record.foreign_layers.is_empty());
     }
 }

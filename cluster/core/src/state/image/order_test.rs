@@ -15,7 +15,7 @@ use crate::command::{Batch, RepositoryCommand};
 use crate::plan::replication::{Step, is_replicated, steps};
 use crate::record::RepositorySettings;
 use crate::state::apply_entry;
-use crate::state::image::tests::{digest, manifest as put_manifest, restart, view};
+use crate::state::image::tests::{digest, manifest as put_manifest, view};
 use crate::view::MemoryView;
 
 const TAGS: [&str; 2] = ["latest", "stable"];
@@ -90,7 +90,6 @@ fn delete(registry: usize, image: Digest) -> Command {
 impl World {
     fn new() -> Self {
         let mut world = Self { view: view(), time_ms: 0 };
-        restart(&mut world.view, format_level::NEXT, 2);
         for registry in 0..3 {
             let (settings, documents) = (RepositorySettings::default(), BTreeMap::new());
             let create = CreateRepository { repository: repository(registry), settings, documents };

@@ -1,33 +1,18 @@
 //! Tests what apply guarantees for removals and arrivals. `node/src/app/pairs_test.rs` has the table of reasons.
 
-use super::super::tests::{at, digest, id, manifest, restart, view};
+use super::super::tests::{at, digest, id, manifest, old_put, old_view, push, put_by, restart, view};
 use super::super::{gaps, role, tag_sources, trashed};
 use super::*;
 use crate::command::image::{AssignToCache, ImageCommand, ImageIdentifier, Provenance, PushRules, PutImage};
 use crate::command::node::{DiskState, NodeCommand, NodeInfo, UpdateNode};
 use crate::command::{Author, Command, PutManifest};
-use crate::format_level::{KEEPING, KEPT_RELEASES, RECALLS, SEPARATE_ATTACHMENTS, SupportedLevels};
+use crate::format_level::{KEEPING, KEPT_RELEASES, NEXT, RECALLS, SEPARATE_ATTACHMENTS, SupportedLevels};
 use crate::record::{Expiry, Source};
 use crate::state::image::{Arriving, CACHE_AUTHOR};
 use crate::state::node;
 use crate::view::MemoryView;
 use proto::immutable_tags::ImmutableTags;
 use proto::role::Role;
-
-fn cluster(level: u32) -> MemoryView {
-    let mut view = view();
-    restart(&mut view, level, 2);
-    view
-}
-
-fn put(manifest: PutManifest, rules: PushRules, provenance: Option<Provenance>) -> Command {
-    ImageCommand::Put(PutImage { manifest, rules, provenance }).into()
-}
-
-fn push(view: &mut MemoryView, time_ms: u64, manifest: PutManifest) -> Response {
-    let has_sources = node::level(view).unwrap() >= KEEPING;
-    at(view, time_ms, put(manifest, PushRules::Oci, has_sources.then(|| Source::Push.into())))
-}
 
 fn signature(content: &str, subject: &str) -> PutManifest {
     PutManifest { subject: Some(digest(subject)), ..manifest("a", content, &[], &[]) }
@@ -49,10 +34,10 @@ fn sources(view: &MemoryView, content: &str) -> Vec<String> {
 }
 
 #[test]
-fn when_the_level_rises_during_a_deletion_the_remaining_parts_become_leftovers() {
-    let mut view = cluster(RECALLS);
-    push(&mut view, 1, manifest("a", "amd64", &[], &[]));
-    push(&mut view, 2, manifest("a", "index", &["amd64"], &["v1"]));
+fn an_old_deletion_that_a_rise_of_the_level_interrupts_leaves_leftovers() {
+    let mut view = old_view(RECALLS);
+    at(&mut view, 1, old_put(PushRules::Oci, manifest("a", "amd64", &[], &[])));
+    at(&mut view, 2, old_put(PushRules::Oci, manifest("a", "index", &["amd64"], &["v1"])));
     let older = |content| ImageCommand::Delete {
         repository: id("a"),
         image: ImageIdentifier::Digest(digest(content)),
@@ -64,8 +49,8 @@ fn when_the_level_rises_during_a_deletion_the_remaining_parts_become_leftovers()
 }
 
 #[test]
-fn no_node_can_leave_the_level() {
-    let mut view = cluster(KEEPING);
+fn an_old_entry_cannot_take_a_node_below_the_reasons_to_keep() {
+    let mut view = old_view(KEEPING);
     let (id, record) = node::nodes(&view).unwrap().remove(0);
     let info = NodeInfo {
         addresses: Vec::new(),
@@ -83,7 +68,7 @@ fn no_node_can_leave_the_level() {
 
 #[test]
 fn each_part_is_judged_in_its_turn() {
-    let mut view = cluster(KEEPING);
+    let mut view = view();
     for platform in ["own", "shared"] {
         push(&mut view, 1, manifest("a", platform, &[], &[]));
         push(&mut view, 1, signature(&format!("signature of {platform}"), platform));
@@ -99,7 +84,7 @@ fn each_part_is_judged_in_its_turn() {
 
 #[test]
 fn a_tag_waits_for_what_went_with_its_image_but_not_for_a_withdrawn_signature() {
-    let mut view = cluster(KEEPING);
+    let mut view = view();
     let index = || manifest("a", "index", &["amd64", "never pushed"], &["v1"]);
     push(&mut view, 1, manifest("a", "amd64", &[], &[]));
     push(&mut view, 2, index());
@@ -121,7 +106,7 @@ fn a_tag_waits_for_what_went_with_its_image_but_not_for_a_withdrawn_signature() 
     assert_eq!(found(&view, &Source::Replica(None)).trashed, [digest("amd64")]);
 
     for part in [manifest("a", "amd64", &[], &[]), signature("signature", "index")] {
-        at(&mut view, 21, put(part, PushRules::Trash, Some(Source::Push.into())));
+        at(&mut view, 21, put_by(PushRules::Trash, part));
     }
     assert!(matches!(push(&mut view, 22, index()), Response::ManifestStored { .. }));
     assert!(trashed(&view, &id("a"), &digest("withdrawn")).unwrap().is_some());
@@ -130,19 +115,16 @@ fn a_tag_waits_for_what_went_with_its_image_but_not_for_a_withdrawn_signature() 
 
 #[test]
 fn the_trash_keeps_sources_and_the_age_and_an_age_is_never_in_the_future() {
-    let mut view = cluster(KEEPING);
+    let mut view = view();
     let replica = Source::Replica(Some(id("a").registry));
     for (content, first_pushed_ms) in [("old", 2), ("future", 99)] {
         let provenance = Provenance { first_pushed_ms: Some(first_pushed_ms), ..replica.clone().into() };
-        at(&mut view, 5, put(manifest("a", content, &[], &[content]), PushRules::Oci, Some(provenance)));
+        let (manifest, provenance) = (manifest("a", content, &[], &[content]), Some(provenance));
+        at(&mut view, 5, ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance }).into());
     }
     push(&mut view, 6, manifest("a", "old", &[], &["prod"]));
     trash_with(&mut view, Some("old"), &[]);
-    at(
-        &mut view,
-        20,
-        put(manifest("a", "old", &[], &["old", "prod"]), PushRules::Trash, Some(Source::Push.into())),
-    );
+    at(&mut view, 20, put_by(PushRules::Trash, manifest("a", "old", &[], &["old", "prod"])));
     let found = |content| image(&view, &id("a"), &digest(content)).unwrap().unwrap();
     assert_eq!(["old", "future"].map(|content| found(content).manifest.age_ms()), [2, 5]);
     assert_eq!(sources(&view, "old"), [replica.to_string(), replica.to_string(), "push".to_owned()]);
@@ -151,7 +133,7 @@ fn the_trash_keeps_sources_and_the_age_and_an_age_is_never_in_the_future() {
 
 #[test]
 fn older_records_get_their_source_from_their_history() {
-    let mut view = cluster(RECALLS);
+    let mut view = old_view(RECALLS);
     let replication = Author { replicated_from: Some(id("a").registry), ..Author::from("replication") };
     let pushes = [
         ("pushed", "v1", PushRules::Oci, Author::from("root")),
@@ -161,9 +143,9 @@ fn older_records_get_their_source_from_their_history() {
         ("cached", "w2", PushRules::Oci, Author::from("root")),
     ];
     for (content, tag, rules, author) in pushes {
-        at(&mut view, 1, put(manifest("a", content, &[], &[tag]), rules, None).with_author(author));
+        at(&mut view, 1, old_put(rules, manifest("a", content, &[], &[tag])).with_author(author));
     }
-    restart(&mut view, KEEPING, 3);
+    restart(&mut view, NEXT, 3);
     assert_eq!(sources(&view, "pushed"), ["push", "push", "replica:000000000001/home", "cache"]);
     assert_eq!(sources(&view, "cached"), ["cache", "cache", "push"]);
 
@@ -177,15 +159,16 @@ fn older_records_get_their_source_from_their_history() {
             2,
             ImageCommand::AssignToCache(AssignToCache { repository: id("a"), digests, cache, adopts }).into(),
         );
+        // A cache adopts only tags: its registry may lack the image.
         let expected = format!("cache:{expected}");
-        assert_eq!(sources(&view, "cached"), [&expected, &expected, "push"]);
+        assert_eq!(sources(&view, "cached"), ["cache:hub/a", &expected, "push"]);
         assert_eq!(sources(&view, "pushed")[3], expected);
     }
 }
 
 #[test]
 fn a_lease_ends_with_its_time_its_holder_or_its_image() {
-    let mut view = cluster(KEEPING);
+    let mut view = view();
     push(&mut view, 1, manifest("a", "image", &[], &[]));
     let lease = |holder, duration_ms| ImageCommand::Lease {
         repository: id("a"),
@@ -235,8 +218,8 @@ fn a_removal_survives_the_log() {
 
 #[test]
 fn a_rule_takes_the_immutable_tag_of_a_pattern_only_in_entries_of_earlier_levels() {
-    for (level, is_kept) in [(KEPT_RELEASES - 1, false), (KEPT_RELEASES, true)] {
-        let mut view = cluster(level);
+    for (level, is_kept) in [(KEPT_RELEASES - 1, false), (KEPT_RELEASES, true), (NEXT, true)] {
+        let mut view = old_view(level);
         let rule = ImmutableTags { tags: vec!["v*".parse().unwrap()], all_regions: false };
         at(&mut view, 1, crate::document::put(&id("a").registry, &"*".parse().unwrap(), &rule));
         push(&mut view, 2, manifest("a", "release", &[], &["v1"]));
@@ -254,11 +237,12 @@ fn the_signature_of_a_protected_image_goes_only_to_the_trash() {
     let by_tag = Removal::TagOrImage("sig".parse().unwrap());
     for (level, removal, is_kept) in [
         (KEPT_RELEASES, Removal::Delete, true),
-        (KEPT_RELEASES, by_tag, true),
-        (KEPT_RELEASES, Removal::Trash, false),
+        (NEXT, Removal::Delete, true),
+        (NEXT, by_tag, true),
+        (NEXT, Removal::Trash, false),
         (KEPT_RELEASES - 1, Removal::Delete, false),
     ] {
-        let (mut view, release) = (cluster(level), Some(digest("release")));
+        let (mut view, release) = (old_view(level), Some(digest("release")));
         push(&mut view, 1, manifest("a", "release", &[], &["v1"]));
         push(&mut view, 2, PutManifest { subject: release, ..manifest("a", "sig", &[], &["sig"]) });
         let protect = ImageCommand::Protect { repository: id("a"), digest: release, until_ms: Some(100) };
@@ -273,7 +257,7 @@ fn the_signature_of_a_protected_image_goes_only_to_the_trash() {
 #[test]
 fn a_repository_of_signatures_loses_them_only_to_a_rule_that_goes_by_pulls() {
     let expires = |level, has_image: bool, unpulled_since_ms| {
-        let mut view = cluster(level);
+        let mut view = old_view(level);
         push(&mut view, 1, signature("signature", "elsewhere"));
         if has_image {
             push(&mut view, 1, manifest("a", "image", &[], &["v1"]));
@@ -284,7 +268,7 @@ fn a_repository_of_signatures_loses_them_only_to_a_rule_that_goes_by_pulls() {
         };
         matches!(at(&mut view, 9, ImageCommand::Remove(expire).into()), Response::ImagesDeleted(_))
     };
-    assert!(!expires(SEPARATE_ATTACHMENTS, false, None));
-    assert!(expires(SEPARATE_ATTACHMENTS, true, None) && expires(SEPARATE_ATTACHMENTS, false, Some(5)));
+    assert!(!expires(SEPARATE_ATTACHMENTS, false, None) && !expires(NEXT, false, None));
+    assert!(expires(NEXT, true, None) && expires(NEXT, false, Some(5)));
     assert!(expires(KEPT_RELEASES, false, None));
 }

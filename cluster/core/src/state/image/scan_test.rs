@@ -1,9 +1,10 @@
 //! Tests that pushed images are scanned once, as the rules demand.
 
-use super::super::tests::{at, commit, digest, id, manifest, push, view};
+use super::super::tests::{at, commit, digest, id, manifest, push, remove, removed, view};
 use super::*;
 use crate::command::image::ImageCommand;
 use crate::command::job::{JobChange, JobCommand};
+use crate::command::removal::Removal;
 use crate::command::repository::{DocumentCondition, PutRegistryDocument};
 use crate::command::{Command, PutManifest, RepositoryCommand};
 use crate::record::{Outcome, ScanState};
@@ -90,8 +91,7 @@ fn the_job_of_a_scan_goes_when_it_is_done_or_the_image_is_gone() {
     let request = || ImageCommand::RequestScan { repository: id("a"), digest: digest("m") };
     assert_eq!(of_image(&mut view, 1_000_002, request()), Response::ImageChanged);
     assert!(scan(&view, &id("a"), &digest("m")).unwrap().unwrap().is_pending);
-    let delete = ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") };
-    assert_eq!(of_image(&mut view, 1_000_002, delete), Response::Deleted);
+    assert_eq!(at(&mut view, 1_000_002, remove("m", Removal::Delete)), removed("m", &[]));
     assert_eq!((scan(&view, &id("a"), &digest("m")).unwrap(), job::job(&view, &job).unwrap()), (None, None));
     of_image(&mut view, 1_000_003, note(&ended));
     assert_eq!(scan(&view, &id("a"), &digest("m")).unwrap(), None);

@@ -52,9 +52,10 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest, cluster_level: u32) ->
 mod tests {
     use proto::settings::Quota;
 
-    use super::super::tests::{id, manifest, push, restart, set_quota, view};
+    use super::super::tests::{at, id, manifest, old_put, old_view, push, restart, set_quota, view};
     use super::*;
     use crate::command::Response;
+    use crate::command::image::PushRules;
     use crate::state::counting_view::CountingView;
     use crate::view::MemoryView;
 
@@ -69,7 +70,6 @@ mod tests {
 
     fn view_with_tags(count: u32) -> MemoryView {
         let mut view = view();
-        restart(&mut view, format_level::TAG_BOUNDS, 2);
         assert!(is_stored(&mut view, 0..count));
         view
     }
@@ -78,7 +78,7 @@ mod tests {
     fn a_push_does_not_read_the_other_tags_of_its_image() {
         let view = CountingView::new(view_with_tags(2000));
         assert!(matches!(
-            check(&view, &tagged(2000..2001), format_level::TAG_BOUNDS),
+            check(&view, &tagged(2000..2001), format_level::NEXT),
             Ok(TagCheck::Allowed(Some(2001)))
         ));
         assert!(view.take_rows() < 10);
@@ -96,10 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn the_bound_is_dropped_while_an_older_release_runs() {
-        let mut view = view_with_tags(200);
-        restart(&mut view, format_level::TAG_BOUNDS - 1, 3);
-        assert!(is_stored(&mut view, 0..1));
-        assert_eq!(state(&view, &id("a"), &tagged(0..0).digest).unwrap().tag_bound, None);
+    fn old_entries_drop_the_bound() {
+        let mut view = old_view(format_level::TAG_BOUNDS);
+        for (level, bound) in [(format_level::TAG_BOUNDS, Some(200)), (format_level::TAG_BOUNDS - 1, None)] {
+            restart(&mut view, level, 2);
+            at(&mut view, 1, old_put(PushRules::Oci, tagged(0..200)));
+            assert_eq!(state(&view, &id("a"), &tagged(0..0).digest).unwrap().tag_bound, bound);
+        }
     }
 }

@@ -1,33 +1,30 @@
 //! Tests that images deleted by a lifecycle rule can be restored for some time, including their blobs.
 
-use proto::lifecycle::Action;
 use proto::settings::Quota;
 
-use super::tests::{at, commit, digest, id, manifest, push, set_quota, view};
+use super::tests::{
+    at, commit, digest, id, manifest, old_put, old_view, push, remove, removed, restart, set_quota, tag, view,
+};
 use super::*;
-use crate::command::image::{DeleteOrArchive, ImageCommand};
+use crate::command::image::{ImageCommand, PushRules};
+use crate::command::removal::{Planned, Removal, RemoveImage};
 use crate::command::{Command, ImageRefusal, PutManifest, RepositoryCommand, RepositoryRefusal};
-use crate::state::blob::link;
+use crate::format_level::{NEXT, OLDEST};
+use crate::record::{Cause, Expiry};
+use crate::state::blob::{blob, link};
+use crate::state::document::settings_version;
 use crate::view::MemoryView;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-fn delete_or_archive(view: &mut MemoryView, content: &str, tags: &[&str], action: Action) -> Response {
-    let tags = tags.iter().map(|tag| tag.parse().unwrap()).collect();
-    let (repository, digest) = (id("a"), digest(content));
-    let (pushed_ms, activated_ms, last_pull_ms) = (1, None, None);
-    let change = DeleteOrArchive {
-        repository,
-        digest,
-        tags,
-        pushed_ms,
-        activated_ms,
-        last_pull_ms,
-        idle_since_ms: None,
-        only_tags: Vec::new(),
-        action,
-    };
-    at(view, 1, Command::Image(Box::new(ImageCommand::DeleteOrArchive(change))))
+/// Applies a lifecycle rule that was planned at the time 1, when the image had these tags.
+fn by_rule(view: &mut MemoryView, content: &str, tags: &[&str], removal: Removal) -> Response {
+    let tags = Some(tags.iter().copied().map(tag).collect());
+    let mut command = RemoveImage::of_user(id("a"), None, removal);
+    command.image = Some(Planned { digest: digest(content), tags, idle_since_ms: Some(1) });
+    command.cause = Cause::Rule(Expiry::default());
+    command.settings.version = settings_version(view).unwrap();
+    at(view, 1, command.into())
 }
 
 fn drop_trashed(view: &mut MemoryView, time_ms: u64) -> Response {
@@ -40,7 +37,7 @@ fn expired() -> MemoryView {
     let mut view = view();
     commit(&mut view, "x");
     push(&mut view, 1, with_blob());
-    let expired = delete_or_archive(&mut view, "m", &["v1", "v2"], Action::Expire);
+    let expired = by_rule(&mut view, "m", &["v1", "v2"], Removal::Trash);
     assert!(matches!(&expired, Response::ImagesDeleted(names) if names.len() == 2), "{expired:?}");
     view
 }
@@ -53,16 +50,9 @@ fn with_blob() -> PutManifest {
 fn what_was_pushed_again_is_another_image() {
     let mut view = view();
     push(&mut view, 1, manifest("a", "m", &[], &[]));
-    at(
-        &mut view,
-        2,
-        Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") }),
-    );
+    at(&mut view, 2, remove("m", Removal::Delete));
     push(&mut view, 2, manifest("a", "m", &[], &[]));
-    assert_eq!(
-        delete_or_archive(&mut view, "m", &[], Action::Expire),
-        Response::ImageRefused(ImageRefusal::Changed)
-    );
+    assert_eq!(by_rule(&mut view, "m", &[], Removal::Trash), Response::ImageRefused(ImageRefusal::Changed));
 }
 
 #[test]
@@ -74,18 +64,16 @@ fn foreign_layers_that_are_here_stay_with_their_image_and_layers_with_the_index_
     push(&mut view, 1, PutManifest { foreign_layers: foreign, ..manifest("a", "m", &[], &[]) });
     push(&mut view, 1, manifest("a", "cache", &["yy"], &[]));
     let unlink = |view: &mut MemoryView, content| {
-        let unlink = ImageCommand::UnlinkUnused { repository: id("a"), digest: digest(content) };
-        at(view, 9 * DAY_MS, Command::Image(Box::new(unlink)))
+        let lease_until_ms = blob(view, &digest(content)).unwrap().unwrap().lease_until_ms;
+        let release =
+            ImageCommand::ReleaseLink { repository: id("a"), digest: digest(content), lease_until_ms };
+        at(view, 9 * DAY_MS, release.into())
     };
     for content in ["x", "yy"] {
         assert_eq!(unlink(&mut view, content), Response::Unchanged);
     }
-    at(
-        &mut view,
-        9 * DAY_MS,
-        Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") }),
-    );
-    delete_or_archive(&mut view, "cache", &[], Action::Expire);
+    at(&mut view, 9 * DAY_MS, remove("m", Removal::Delete));
+    by_rule(&mut view, "cache", &[], Removal::Trash);
     assert_eq!(unlink(&mut view, "yy"), Response::Unchanged, "the trash needs the layer");
     let (repository, cache) = (id("a"), digest("cache"));
     let drop = ImageCommand::DeleteExpiredTrash { repository, digest: cache };
@@ -96,20 +84,17 @@ fn foreign_layers_that_are_here_stay_with_their_image_and_layers_with_the_index_
 }
 
 #[test]
-fn foreign_layers_that_come_later_stay_once_their_image_is_pushed_again() {
-    let mut view = view();
+fn a_late_layer_of_an_old_entry_stays_once_its_image_is_pushed_again() {
+    let mut view = old_view(OLDEST);
     let foreign = || PutManifest { foreign_layers: vec![digest("x")], ..manifest("a", "m", &[], &[]) };
-    push(&mut view, 1, foreign());
+    at(&mut view, 1, old_put(PushRules::Oci, foreign()));
     commit(&mut view, "x");
+    restart(&mut view, NEXT, 2);
     assert_eq!(references(&view), Some(0));
     push(&mut view, 1, foreign());
     push(&mut view, 1, foreign());
     assert_eq!(references(&view), Some(1));
-    at(
-        &mut view,
-        1,
-        Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") }),
-    );
+    at(&mut view, 1, remove("m", Removal::Delete));
     assert_eq!(references(&view), Some(0));
 }
 
@@ -124,14 +109,14 @@ fn images_that_changed_since_the_plan_are_kept() {
     push(&mut view, 1, manifest("a", "i", &["m"], &["v3"]));
     let changed = Response::ImageRefused(ImageRefusal::Changed);
     for tags in [&[][..], &["v1"], &["v1", "v2", "v3"]] {
-        assert_eq!(delete_or_archive(&mut view, "m", tags, Action::Expire), changed);
+        assert_eq!(by_rule(&mut view, "m", tags, Removal::Trash), changed);
     }
-    let refused = delete_or_archive(&mut view, "m", &["v1", "v2"], Action::Expire);
+    let refused = by_rule(&mut view, "m", &["v1", "v2"], Removal::Trash);
     assert_eq!(refused, Response::ImageRefused(ImageRefusal::ReferencedByIndex(digest("i"))));
-    let refused = delete_or_archive(&mut view, "m", &["v1", "v2"], Action::Archive);
+    let refused = by_rule(&mut view, "m", &["v1", "v2"], Removal::Archive);
     assert_eq!(refused, Response::ImageRefused(ImageRefusal::IndexNotArchived(digest("i"))));
-    assert_eq!(delete_or_archive(&mut view, "i", &["v3"], Action::Archive), Response::ImageChanged);
-    assert_eq!(delete_or_archive(&mut view, "m", &["v1", "v2"], Action::Archive), Response::ImageChanged);
+    assert_eq!(by_rule(&mut view, "i", &["v3"], Removal::Archive), removed("i", &["v3"]));
+    assert_eq!(by_rule(&mut view, "m", &["v1", "v2"], Removal::Archive), removed("m", &["v1", "v2"]));
     assert!(trash(&view, &id("a"), None, 9).unwrap().items.is_empty());
 }
 
@@ -174,7 +159,7 @@ fn a_registry_can_have_no_trash() {
     let mut view = view();
     set_quota(&mut view, Quota::TrashHours.as_str(), 0);
     push(&mut view, 1, manifest("a", "m", &[], &[]));
-    delete_or_archive(&mut view, "m", &[], Action::Expire);
+    by_rule(&mut view, "m", &[], Removal::Trash);
     assert!(trash(&view, &id("a"), None, 9).unwrap().items.is_empty());
 }
 
@@ -183,9 +168,6 @@ fn the_trash_can_be_emptied_before_its_time() {
     let mut view = expired();
     let (repository, digest) = (id("a"), digest("m"));
     let empty = Command::Image(Box::new(ImageCommand::DeleteTrash { repository, digest }));
-    let held_back = Response::NotSupportedYet { needed: 7, level: 6 };
-    assert_eq!(at(&mut view, 2, empty.clone()), held_back, "some nodes do not know the command");
-    super::tests::restart(&mut view, crate::format_level::EARLY_COLLECTION, 2);
     assert_eq!(at(&mut view, 2, empty.clone()), Response::Dropped);
     assert_eq!(trashed(&view, &id("a"), &digest).unwrap(), None);
     assert_eq!(link(&view, &id("a"), &super::tests::digest("x")).unwrap().unwrap().references, 0);

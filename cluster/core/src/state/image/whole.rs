@@ -270,10 +270,10 @@ mod tests {
     use proto::digest::Algorithm;
 
     use super::super::subject_of_tag;
-    use super::super::tests::{at, digest, id, manifest, push, view};
+    use super::super::tests::{at, digest, id, manifest, push, remove, view};
     use super::*;
-    use crate::command::image::{ImageCommand, PushRules, PutImage};
-    use crate::command::{Command, PutManifest};
+    use crate::command::PutManifest;
+    use crate::command::removal::Removal;
 
     #[test]
     fn attached_manifests_belong_to_an_image_but_not_archived_ones() {
@@ -290,15 +290,9 @@ mod tests {
         ] {
             let mut manifest = manifest("a", content, children, &[tag]);
             manifest.subject = subject.map(digest);
-            let put = ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None });
-            at(&mut view, 1, Command::Image(Box::new(put)));
+            push(&mut view, 1, manifest);
         }
-        let archive = ImageCommand::SetStorageClass {
-            repository: id("a"),
-            digest: digest("old"),
-            target: StorageClass::Archived,
-        };
-        at(&mut view, 2, Command::Image(Box::new(archive)));
+        at(&mut view, 2, remove("old", Removal::Archive));
         let found = |content: &str| {
             let manifests =
                 whole(&view, &id("a"), &digest(content), Extent::Copy).unwrap().unwrap().manifests;

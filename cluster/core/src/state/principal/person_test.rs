@@ -2,7 +2,7 @@ use super::*;
 use crate::access::Caller;
 use crate::command::principal::{CreateUser, Deletion, Membership, SetMembership};
 use crate::command::{PrincipalCommand, Response};
-use crate::format_level::SIGN_ON;
+use crate::format_level::{NEXT, SIGN_ON};
 use crate::record::{Entity, EntityKind, Owner, RootRecord};
 use crate::state::principal::principal_info::principal_info;
 use crate::view::MemoryView;
@@ -45,7 +45,7 @@ impl World {
     }
 
     fn must(&mut self, command: PrincipalCommand) {
-        assert_eq!(self.run_at(SIGN_ON, command), Response::PrincipalChanged);
+        assert_eq!(self.run_at(NEXT, command), Response::PrincipalChanged);
     }
 
     fn join(&mut self, level: u32, user: &str, group: &str) -> Response {
@@ -64,7 +64,7 @@ impl World {
             linked_groups: ["dev", "ops"].into_iter().chain(groups.iter().copied()).map(name).collect(),
             groups: groups.iter().copied().map(name).collect(),
         };
-        match self.run_at(SIGN_ON, PrincipalCommand::SignIn(sign_in)) {
+        match self.run_at(NEXT, PrincipalCommand::SignIn(sign_in)) {
             Response::PrincipalChanged => {
                 Ok(user_of_person(&self.view, &account(), "https://a", subject).unwrap().unwrap())
             }
@@ -100,7 +100,7 @@ fn the_name_of_a_deleted_person_returns_only_to_her() {
     let mut world = World::new(&["dev"]);
     world.sign_in("1", "alex", &["dev"]).unwrap();
     let entity = Entity { account: account(), kind: EntityKind::User, name: name("corp/alex") };
-    world.run_at(format_level::FORMER_NAMES, PrincipalCommand::Delete { entity, deletion: Deletion::Forced });
+    world.run_at(NEXT, PrincipalCommand::Delete { entity, deletion: Deletion::Forced });
     for (subject, user) in [("2", "corp/alex-2"), ("1", "corp/alex")] {
         assert_eq!(world.sign_in(subject, "alex", &["dev"]).unwrap().head.name, name(user));
     }
@@ -112,7 +112,7 @@ fn a_disabled_person_stays_disabled_after_her_deletion() {
     let record = world.sign_in("1", "alex", &["dev"]).unwrap();
     entity::put(&mut world.view, &account(), &UserRecord { is_disabled: true, ..record });
     let entity = Entity { account: account(), kind: EntityKind::User, name: name("corp/alex") };
-    world.run_at(format_level::FORMER_NAMES, PrincipalCommand::Delete { entity, deletion: Deletion::Forced });
+    world.run_at(NEXT, PrincipalCommand::Delete { entity, deletion: Deletion::Forced });
     assert!(world.sign_in("1", "renamed", &["dev"]).unwrap().is_disabled);
     assert!(!world.sign_in("2", "alex", &["dev"]).unwrap().is_disabled);
 }
@@ -121,7 +121,7 @@ fn a_disabled_person_stays_disabled_after_her_deletion() {
 fn a_sign_in_sets_the_linked_groups_and_keeps_the_others() {
     let mut world = World::new(&["dev", "ops", "local"]);
     world.sign_in("1", "alice", &["dev", "deleted"]).unwrap();
-    world.join(SIGN_ON, "corp/alice", "local");
+    world.join(NEXT, "corp/alice", "local");
     let moved = world.sign_in("1", "alice", &["ops"]).unwrap();
     assert_eq!((moved.groups, moved.head.changed_index), (vec![name("local"), name("ops")], world.index));
     assert_eq!(["dev", "ops", "local"].map(|group| world.members(group)), [0, 1, 1]);
@@ -160,7 +160,7 @@ fn a_link_moves_a_user_to_another_person_and_ends_with_the_user() {
     assert_eq!(world.sign_in("1", "old", &["dev"]).unwrap().head.name, name("corp/old"));
     assert_eq!(world.sign_in("2", "new", &["dev"]).unwrap().head.name, name("bob"));
     let taken = Response::PrincipalRefused(PrincipalRefusal::Exists(ResourceKind::User));
-    assert_eq!(world.run_at(SIGN_ON, link("bob", "1")), taken);
+    assert_eq!(world.run_at(NEXT, link("bob", "1")), taken);
     let entity = Entity { account: account(), kind: EntityKind::User, name: name("bob") };
     world.must(PrincipalCommand::Delete { entity, deletion: Deletion::Forced });
     world.must(PrincipalCommand::CreateUser(CreateUser {

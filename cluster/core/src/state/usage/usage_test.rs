@@ -8,7 +8,8 @@ use proto::settings::Quota;
 
 use super::daily::{DAY_MS, traffic_between_nodes, usage_of_day};
 use super::*;
-use crate::command::image::{ImageCommand, ImageIdentifier};
+use crate::command::image::ImageCommand;
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::{Command, ImageRefusal, MountBlob, PutManifest, Response};
 use crate::key;
 use crate::record::{RegistryBytesRecord, RepositoryBytesRecord, Traffic, UsageRecord};
@@ -64,13 +65,12 @@ proptest! {
         let (mut images, mut by_day) = (BTreeSet::new(), BTreeMap::new());
         for (number, (pushes, repository_index, content, layers)) in steps.into_iter().enumerate() {
             let put = image(REPOSITORIES[repository_index], content, &layers);
-            let (repository, image) = (put.repository.clone(), ImageIdentifier::Digest(put.digest));
             let time_ms = number as u64 * DAY_MS / 3;
             images.insert((repository_index, content.to_owned(), layers));
             if pushes {
                 push(&mut view, time_ms, put);
             } else {
-                at(&mut view, time_ms, Command::Image(Box::new(ImageCommand::Delete { repository, image })));
+                at(&mut view, time_ms, RemoveImage::of_user(put.repository, Some(put.digest), Removal::Delete).into());
             }
             let (each, unique) = recount(&view, &images);
             let counted = REPOSITORIES.map(|name| repository_bytes(&view, &id(name)).unwrap());

@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use cluster_core::command::fetched::{Fetched, StoreFetched};
 use cluster_core::command::image::{PushRules, PutImage};
-use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
 use cluster_core::command::removal::KeepSettings;
 use cluster_core::command::repository::{CreateRepository, DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{
     Batch, Command, CommitBlob, ImageCommand, ImageRefusal, PutManifest, Receipt, RepositoryCommand, Response,
 };
-use cluster_core::format_level::SupportedLevels;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::eviction::{self, NoRoom, Room};
 use cluster_core::plan::fetch::{
@@ -24,7 +22,7 @@ use cluster_core::state::{self, image::Addition};
 use cluster_core::view::MemoryView;
 use proto::cool_down::{CoolDown, WhenDeleted};
 use proto::digest::{Algorithm, Digest};
-use proto::identity::{NodeId, PeerKey};
+use proto::identity::NodeId;
 use proto::manifest::Manifest;
 use proto::name::{Reference, Tag};
 use proto::settings::Quota;
@@ -114,16 +112,7 @@ impl World {
             recalled: BTreeSet::new(),
             requests: Vec::new(),
         };
-        let (zone, levels) = ("a".parse().unwrap(), SupportedLevels::THIS_RELEASE);
-        let add = AddNode {
-            node: NodeId::new(1).unwrap(),
-            public_key: PeerKey::new([1; 32]),
-            region: "home".parse().unwrap(),
-            info: NodeInfo { addresses: Vec::new(), zone, capacity_bytes: 1, release: String::new(), levels },
-            incarnation: 1,
-            admission: Admission::FirstNode,
-        };
-        world.apply(Command::Node(Box::new(NodeCommand::Add(add))));
+        world.apply(crate::add_node());
         world.create_repository();
         world
     }

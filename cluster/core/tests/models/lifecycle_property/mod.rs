@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_core::command::image::{PushRules, PutImage};
+use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::CreateRepository;
-use cluster_core::command::{Batch, Command, ImageCommand, PutManifest, RepositoryCommand};
+use cluster_core::command::{Batch, Command, PutManifest, RepositoryCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::lifecycle::{self, LifecycleImage};
-use cluster_core::record::{RepositorySettings, StorageClass};
+use cluster_core::record::RepositorySettings;
 use cluster_core::state;
 use cluster_core::view::MemoryView;
 use proptest::prelude::*;
@@ -110,6 +110,7 @@ fn state_after(pushes: &[Push]) -> MemoryView {
         settings: RepositorySettings::default(),
         documents: BTreeMap::new(),
     };
+    apply(0, crate::add_node());
     apply(0, Command::Repository(Box::new(RepositoryCommand::Create(create))));
     for (number, push) in pushes.iter().enumerate() {
         // A manifest can only name digests that existed before it, or that nobody has pushed.
@@ -126,13 +127,12 @@ fn state_after(pushes: &[Push]) -> MemoryView {
             artifact_type: push.is_sbom.then(|| "text/spdx".to_owned()),
             ..PutManifest::new(repository(), digest(number), bytes, parsed)
         };
-        apply(
-            number + 1,
-            ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None }).into(),
-        );
+        apply(number + 1, Command::push(manifest));
         if push.is_archived {
-            let (repository, digest, target) = (repository(), digest(number), StorageClass::Archived);
-            apply(number + 1, ImageCommand::SetStorageClass { repository, digest, target }.into());
+            apply(
+                number + 1,
+                RemoveImage::of_user(repository(), Some(digest(number)), Removal::Archive).into(),
+            );
         }
     }
     view
