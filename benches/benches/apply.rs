@@ -5,14 +5,16 @@
 use std::collections::BTreeMap;
 use std::hint::black_box;
 
-use cluster_core::command::image::{ImageCommand, PushRules, PutImage};
-use cluster_core::command::{Batch, Command, PutManifest};
+use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
+use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
+use cluster_core::command::{Batch, Command, PutManifest, Response};
+use cluster_core::format_level::SupportedLevels;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::{apply, tag};
 use cluster_core::view::MemoryView;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use proto::digest::{Algorithm, Digest};
-use proto::identity::RegistryId;
+use proto::identity::{NodeId, PeerKey, RegistryId};
 
 /// Number of tags in the repository.
 const TAGS: u32 = 100_000;
@@ -29,31 +31,45 @@ fn repository() -> RepositoryId {
 /// Moves tag `number` to a manifest without blobs whose content depends on `number` and `version`.
 fn put(number: u32, version: u32) -> Command {
     let content = format!("{{\"schemaVersion\":2,\"number\":{number},\"version\":{version}}}").into_bytes();
-    Command::from(ImageCommand::Put(PutImage {
-        manifest: PutManifest {
-            repository: repository(),
-            digest: Digest::of(Algorithm::Sha256, &content),
-            media_type: "application/vnd.oci.image.manifest.v1+json".into(),
-            content,
-            blobs: Vec::new(),
-            children: Vec::new(),
-            subject: None,
-            artifact_type: None,
-            annotations: BTreeMap::new(),
-            tags: vec![format!("t{number:08}").parse().expect("a tag")],
-            condition: None,
-            foreign_layers: Vec::new(),
-            origin: None,
-        },
-        rules: PushRules::Oci,
-        provenance: None,
-    }))
+    Command::push(PutManifest {
+        repository: repository(),
+        digest: Digest::of(Algorithm::Sha256, &content),
+        media_type: "application/vnd.oci.image.manifest.v1+json".into(),
+        content,
+        blobs: Vec::new(),
+        children: Vec::new(),
+        subject: None,
+        artifact_type: None,
+        annotations: BTreeMap::new(),
+        tags: vec![format!("t{number:08}").parse().expect("a tag")],
+        condition: None,
+        foreign_layers: Vec::new(),
+        origin: None,
+    })
 }
 
 fn filled() -> MemoryView {
     let mut view = MemoryView::default();
+    let (zone, levels) = ("a".parse().expect("a zone"), SupportedLevels::THIS_RELEASE);
+    let add = NodeCommand::Add(AddNode {
+        node: NodeId::new(1).expect("an id"),
+        public_key: PeerKey::new([1; 32]),
+        region: repository().registry.region,
+        info: NodeInfo { addresses: Vec::new(), zone, capacity_bytes: 0, release: String::new(), levels },
+        incarnation: 1,
+        admission: Admission::FirstNode,
+    });
+    let create = CreateRepository {
+        repository: repository(),
+        settings: Default::default(),
+        documents: BTreeMap::new(),
+    };
+    let commands =
+        vec![Command::Node(Box::new(add)), Command::Repository(Box::new(RepositoryCommand::Create(create)))];
+    apply(&mut view, 1, Batch { time_ms: 1, commands }).expect("memory does not fail");
     let batch = Batch { time_ms: 1, commands: (0..TAGS).map(|number| put(number, 0)).collect() };
-    apply(&mut view, 1, batch).expect("memory does not fail");
+    let responses = apply(&mut view, 1, batch).expect("memory does not fail");
+    assert!(responses.iter().all(|response| matches!(response, Response::ManifestStored { .. })));
     view
 }
 
