@@ -7,7 +7,7 @@ use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Source, StorageClass};
+use cluster_core::record::Source;
 use cluster_core::state;
 use cluster_core::state::image::{Arriving, Extent, MAX_LEASE_MS, PUSH_HOLDER, gaps, whole};
 use futures::future::try_join_all;
@@ -50,8 +50,7 @@ pub(super) async fn bring_back(
         let gaps = block_in_place(move || gaps(&reader, repository, image, MAX_MANIFESTS))?;
         for batch in gaps.archived.chunks(BATCH_SIZE) {
             let activate = |digest: &Digest| {
-                let (repository, target) = (repository.clone(), StorageClass::Active);
-                Command::from(ImageCommand::SetStorageClass { repository, digest: *digest, target })
+                Command::from(ImageCommand::Activate { repository: repository.clone(), digest: *digest })
                     .with_author(by)
             };
             propose_all(&store.metadata, batch.iter().map(activate)).await?;

@@ -136,24 +136,11 @@ fn only_the_state_decides_what_a_manifest_is() {
 }
 
 #[test]
-fn nothing_removes_an_image_past_the_reasons_to_keep() {
-    const OLDER: [&str; 5] = [
-        "ImageCommand::Delete {",
-        "ImageCommand::DeleteManifest",
-        "ImageCommand::DeleteTag",
-        "DeleteOrArchive",
-        "ImageCommand::SetStorageClass",
-    ];
-    let mut wrong = Vec::new();
-    for (file, code) in code_below("node") {
-        // These make images active.
-        let activates = file.ends_with("store/src/arrival.rs") || file.ends_with("images/batch.rs");
-        let banned = OLDER[..OLDER.len() - usize::from(activates)].iter();
-        wrong.extend(
-            banned.filter(|command| code.contains(**command)).map(|command| format!("{file}: {command}")),
-        );
-    }
-    assert!(wrong.is_empty(), "use `store::removal::remove`: {wrong:#?}");
+fn nothing_proposes_a_retired_command() {
+    let mut files = code_below("node");
+    files.retain(|(_, code)| code.contains("RetiredCommand"));
+    let files: Vec<_> = files.into_iter().map(|(file, _)| file).collect();
+    assert!(files.is_empty(), "use `store::removal::remove`: {files:#?}");
 }
 
 #[test]

@@ -62,7 +62,6 @@ mod tests {
     use crate::command::removal::{self, RemoveImage};
     use crate::command::{ConfirmCopies, Receipt, RepositoryCommand};
     use crate::key::RepositoryId;
-    use crate::record::StorageClass;
 
     fn registry(account: &str) -> RegistryId {
         RegistryId { account: account.parse().unwrap(), region: "home".parse().unwrap() }
@@ -135,7 +134,7 @@ mod tests {
                 Some(digest),
                 removal::Removal::Delete,
             )),
-            ImageCommand::SetStorageClass { repository, digest, target: StorageClass::Active },
+            ImageCommand::Activate { repository, digest },
             ImageCommand::CountSizes { limit: 1 },
         ] {
             assert!(!may(command.clone()), "{command:?}");

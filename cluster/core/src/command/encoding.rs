@@ -8,6 +8,7 @@ use proto::identity::RegistryId;
 use proto::wire::command as wire;
 use wire::command::Kind;
 
+use super::retired::into_image_command;
 use super::{
     Author, Batch, Command, ImageCommand, InitCluster, JobCommand, NodeCommand, PrincipalCommand,
     RepositoryCommand,
@@ -179,22 +180,6 @@ impl WireField<wire::Command> for Command {
         let route = WireField::from_wire(route, "route")?;
         Ok(command.with_author(Author { name, address, replicated_from, route }))
     }
-}
-
-/// Wraps a command about images in an `ImageCommand`. Nodes of the first release send some commands without it.
-fn into_image_command(kind: Kind) -> Kind {
-    use wire::image_command::Kind as ImageKind;
-    let kind = match kind {
-        Kind::CommitBlob(commit) => ImageKind::CommitBlob(commit),
-        Kind::MountBlob(mount) => ImageKind::MountBlob(mount),
-        Kind::PutManifest(put) => {
-            ImageKind::Put(wire::PutImage { manifest: Some(put), ..wire::PutImage::default() })
-        }
-        Kind::DeleteManifest(delete) => ImageKind::DeleteManifest(delete),
-        Kind::DeleteTag(delete) => ImageKind::DeleteTag(delete),
-        kind => return kind,
-    };
-    Kind::Image(wire::ImageCommand { kind: Some(kind) })
 }
 
 #[cfg(test)]

@@ -2,15 +2,15 @@
 
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::lifecycle::Action;
 use proto::name::Tag;
 use proto::settings::{DocumentId, Quota};
 
 use super::fetched::StoreFetched;
 use super::push::{CommitBlob, MountBlob, PutManifest};
 use super::removal::RemoveImage;
+use super::retired::RetiredCommand;
 use crate::key::RepositoryId;
-use crate::record::{EndedScan, Source, StorageClass, Traffic};
+use crate::record::{EndedScan, Source, Traffic};
 
 /// Maximum entries in one [`ImageCommand::RecordPulls`] or [`ImageCommand::RecordTraffic`]. The rest is ignored.
 pub const MAX_USAGE_ENTRIES: usize = 1000;
@@ -33,7 +33,7 @@ pub enum PushRules {
 pub struct PutImage {
     pub manifest: PutManifest,
     pub rules: PushRules,
-    /// Needs level [`KEEPING`](crate::format_level::KEEPING).
+    /// `None` only in entries before [`KEEPING`](crate::format_level::KEEPING).
     pub provenance: Option<Provenance>,
 }
 
@@ -74,37 +74,6 @@ pub struct ImportImage {
     pub pushed_ms: Option<u64>,
     /// Time of the last pull from the source. `None`: there was none.
     pub last_pull_ms: Option<u64>,
-}
-
-/// Name of an image that a command deletes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ImageIdentifier {
-    /// Deletes the image with all its tags.
-    Digest(Digest),
-    /// Deletes the tag, and the image if this was its last tag.
-    Tag(Tag),
-    /// As `Tag`, but refused if the tag points to another image.
-    DigestAndTag(Digest, Tag),
-}
-
-/// Moves an image to the trash or archives it, by the rules of [`ImageCommand::Delete`] or
-/// [`ImageCommand::SetStorageClass`]. Refused if the image changed since the command was planned. The fields from
-/// `tags` to `idle_since_ms` describe the image as the planner saw it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeleteOrArchive {
-    pub repository: RepositoryId,
-    pub digest: Digest,
-    /// All tags, sorted.
-    pub tags: Vec<Tag>,
-    pub pushed_ms: u64,
-    /// Last time at which the image became active again.
-    pub activated_ms: Option<u64>,
-    pub last_pull_ms: Option<u64>,
-    /// The image was not used and lost no tag after this time. `None`: this is not checked.
-    pub idle_since_ms: Option<u64>,
-    pub action: Action,
-    /// If there are any, these tags are removed instead of the action, and the image stays.
-    pub only_tags: Vec<Tag>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,8 +131,7 @@ pub enum ImageCommand {
     Put(PutImage),
     /// Needs level [`IMPORTS`](crate::format_level::IMPORTS).
     Import(ImportImage),
-    /// Needs level [`KEEPING`](crate::format_level::KEEPING), like the next two. From then on, apply refuses the
-    /// commands for which [`ImageCommand::is_older_removal`] holds.
+    /// Needs level [`KEEPING`](crate::format_level::KEEPING), like the next two.
     Remove(RemoveImage),
     /// Keeps an image from all removals but those of users, for at most an hour. Each holder has its own lease, which
     /// a duration of 0 ends.
@@ -182,28 +150,10 @@ pub enum ImageCommand {
         tag: Tag,
         digest: Digest,
     },
-    /// Removes tags and images by the rules of Amazon ECR's BatchDeleteImage. An image that an index lists is not
-    /// deleted.
-    Delete {
-        repository: RepositoryId,
-        image: ImageIdentifier,
-    },
-    /// Deletes a manifest with its tags, even if an index lists it.
-    DeleteManifest {
+    /// Makes an archived image active again.
+    Activate {
         repository: RepositoryId,
         digest: Digest,
-    },
-    /// Deletes a tag. Its manifest stays. With a `digest`, only if the tag points to that image.
-    DeleteTag {
-        repository: RepositoryId,
-        tag: Tag,
-        digest: Option<Digest>,
-    },
-    /// Archives an image, or makes it active again.
-    SetStorageClass {
-        repository: RepositoryId,
-        digest: Digest,
-        target: StorageClass,
     },
     /// Protects an image from being deleted or archived, or a repository from being deleted if there is no `digest`.
     /// The protection ends at the log time `until_ms`. `None` removes it.
@@ -218,14 +168,6 @@ pub enum ImageCommand {
     /// Adds traffic that a node sent, at most [`MAX_USAGE_ENTRIES`] entries. `None` instead of a repository: traffic
     /// between nodes.
     RecordTraffic(Vec<(Option<RepositoryId>, Traffic)>),
-    /// Moves an image to the trash or archives it, unless it changed since this was planned. For lifecycle rules, and
-    /// for deletions that users request.
-    DeleteOrArchive(DeleteOrArchive),
-    /// As [`super::Command::UnlinkBlob`], but only after the blob's lease has ended.
-    UnlinkUnused {
-        repository: RepositoryId,
-        digest: Digest,
-    },
     /// Unlinks a blob that nothing in the repository needs, even before its lease ends. The proposer has checked that
     /// no push can need the blob. `lease_until_ms` is the end of the lease at the time of that check. If the lease was
     /// renewed since, a push uses the blob, and the link stays. Deleting the last link shortens the lease, so that it
@@ -250,6 +192,7 @@ pub enum ImageCommand {
     CountSizes {
         limit: u32,
     },
+    Retired(RetiredCommand),
 }
 
 impl ImageCommand {
@@ -293,26 +236,10 @@ impl ImageCommand {
                 | Self::Lease { duration_ms: 0, .. }
                 | Self::AssignToCache(_)
                 | Self::DropPendingTag { .. }
-                | Self::Delete { .. }
-                | Self::DeleteManifest { .. }
-                | Self::DeleteTag { .. }
-                | Self::DeleteOrArchive(_)
                 | Self::DeleteExpiredTrash { .. }
                 | Self::DeleteTrash { .. }
                 | Self::ReleaseLink { .. }
-                | Self::UnlinkUnused { .. }
-        )
-    }
-
-    /// Whether the command removes an image or a tag without asking for the reasons to keep it.
-    pub fn is_older_removal(&self) -> bool {
-        matches!(
-            self,
-            Self::Delete { .. }
-                | Self::DeleteManifest { .. }
-                | Self::DeleteTag { .. }
-                | Self::DeleteOrArchive(_)
-                | Self::SetStorageClass { target: StorageClass::Archived, .. }
+                | Self::Retired(_)
         )
     }
 
@@ -324,7 +251,6 @@ impl ImageCommand {
             Self::Import(import) => import.manifest.estimated_len(),
             Self::RecordPulls(pulls) => 512 * (1 + pulls.len()),
             Self::RecordTraffic(traffic) => 512 * (1 + traffic.len()),
-            Self::DeleteOrArchive(change) => 1024 + 132 * (change.tags.len() + change.only_tags.len()),
             Self::RecordEvent(_) => 4096,
             Self::Remove(remove) => remove.estimated_len(),
             Self::StoreFetched(store) => store.estimated_len(),

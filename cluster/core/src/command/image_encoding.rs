@@ -1,21 +1,20 @@
 //! Encodes and decodes commands about images (`proto/wire/command.proto`).
 
 use proto::digest::Digest;
-use proto::lifecycle::Action;
-use proto::name::Tag;
 use proto::wire::command as wire;
 use proto::wire::record;
 use wire::condition::Kind as ConditionKind;
 use wire::image_command::Kind;
 
 use super::image::{
-    AssignToCache, DeleteOrArchive, ImageCommand, ImageIdentifier, ImportImage, Provenance, Pull, PushRules,
-    PutImage, RecordReplica, RecordScan,
+    AssignToCache, ImageCommand, ImportImage, Provenance, Pull, PushRules, PutImage, RecordReplica,
+    RecordScan,
 };
 use super::push::{CommitBlob, Condition, MountBlob, PutManifest};
-use crate::codec::{WireError, WireField, choice, message, oneof, pair};
+use super::retired::RetiredCommand;
+use crate::codec::{WireError, WireField, message, oneof, pair};
 use crate::key::RepositoryId;
-use crate::record::{EventRecord, ManifestOrigin, Record as _, Traffic};
+use crate::record::{EventRecord, ManifestOrigin, Record as _, StorageClass, Traffic};
 
 oneof!(ImageCommand = Kind in ImageCommand {
     CommitBlob(commit) = CommitBlob(commit),
@@ -33,16 +32,9 @@ oneof!(ImageCommand = Kind in ImageCommand {
     AssignToCache(assign) = AssignToCache(assign),
     StoreFetched(store) = StoreFetched(store),
     DropPendingTag { repository, tag, digest } = DropPendingTag(wire::DropPendingTag { repository, tag, digest }),
-    DeleteManifest { repository, digest } = DeleteManifest(wire::DeleteManifest { repository, digest }),
-    DeleteTag { repository, tag, digest } = DeleteTag(wire::DeleteTag { repository, tag, digest }),
-    SetStorageClass { repository, digest, target } = SetStorageClass(wire::SetStorageClass {
-        repository, digest, target
-    }),
     Protect { repository, digest, until_ms } = Protect(wire::Protect { repository, digest, until_ms }),
     RecordPulls(pulls) = RecordPulls(wire::RecordPulls { pulls }),
     RecordTraffic(traffic) = RecordTraffic(wire::RecordTraffic { traffic }),
-    DeleteOrArchive(change) = DeleteOrArchive(change),
-    UnlinkUnused { repository, digest } = UnlinkUnused(wire::UnlinkBlob { repository, digest }),
     ReleaseLink { repository, digest, lease_until_ms } = ReleaseLink(wire::ReleaseLink {
         repository, digest, lease_until_ms
     }),
@@ -50,36 +42,25 @@ oneof!(ImageCommand = Kind in ImageCommand {
     DeleteTrash { repository, digest } = DeleteTrash(wire::DeleteManifest { repository, digest }),
     CountSizes { limit } = CountSizes(wire::CountSizes { limit }),
 } to_wire {
-    Self::Delete { repository, image } => Kind::Delete(delete_to_wire(repository, image)),
+    Self::Activate { repository, digest } => Kind::SetStorageClass(wire::SetStorageClass {
+        repository: repository.to_wire(), digest: digest.to_wire(), target: StorageClass::Active.to_wire()
+    }),
+    Self::Retired(command) => return command.to_wire(),
     Self::RecordEvent(event) => Kind::RecordEvent(event.encode()),
 } from_wire {
     Kind::RecordEvent(event) => {
         Self::RecordEvent(EventRecord::decode(&event).map_err(|_| WireError::InvalidField("event"))?)
     },
-    Kind::Delete(delete) => delete_from_wire(delete)?,
+    Kind::SetStorageClass(set) => {
+        let repository = WireField::from_wire(set.repository, "repository")?;
+        let digest = WireField::from_wire(set.digest, "digest")?;
+        match WireField::from_wire(set.target, "target")? {
+            StorageClass::Active => Self::Activate { repository, digest },
+            StorageClass::Archived => Self::Retired(RetiredCommand::Archive { repository, digest }),
+        }
+    },
+    kind => Self::Retired(WireField::from_wire(Some(kind), "command")?),
 });
-
-fn delete_to_wire(repository: &RepositoryId, image: &ImageIdentifier) -> wire::DeleteImage {
-    let (digest, tag) = match image {
-        ImageIdentifier::Digest(digest) => (Some(*digest), None),
-        ImageIdentifier::Tag(tag) => (None, Some(tag)),
-        ImageIdentifier::DigestAndTag(digest, tag) => (Some(*digest), Some(tag)),
-    };
-    let tag = tag.map(ToString::to_string);
-    wire::DeleteImage { repository: repository.to_wire(), digest: digest.to_wire(), tag }
-}
-
-fn delete_from_wire(delete: wire::DeleteImage) -> Result<ImageCommand, WireError> {
-    let digest: Option<Digest> = WireField::from_wire(delete.digest, "digest")?;
-    let tag: Option<Tag> = WireField::from_wire(delete.tag, "tag")?;
-    let image = match (digest, tag) {
-        (Some(digest), None) => ImageIdentifier::Digest(digest),
-        (None, Some(tag)) => ImageIdentifier::Tag(tag),
-        (Some(digest), Some(tag)) => ImageIdentifier::DigestAndTag(digest, tag),
-        (None, None) => return Err(WireError::InvalidField("image")),
-    };
-    Ok(ImageCommand::Delete { repository: WireField::from_wire(delete.repository, "repository")?, image })
-}
 
 message! {
     CommitBlob = CommitBlob {
@@ -117,10 +98,6 @@ message!(Provenance = Provenance { source, first_pushed_ms, replaces_list });
 message!(AssignToCache = AssignToCache { repository, digests, cache, adopts });
 message!(Pull = Pull { repository, digest, at_ms });
 message!(RecordReplica = RecordReplica { repository, digest, to, failure, backfill });
-message!(DeleteOrArchive = DeleteOrArchive {
-    repository, digest, tags, pushed_ms, activated_ms, last_pull_ms, idle_since_ms, only_tags; action = archives
-});
-choice!(Action: bool => { Expire = false, Archive = true });
 
 impl WireField<wire::PutImage> for PutImage {
     fn to_wire(&self) -> wire::PutImage {

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use prost::Message;
 use proto::digest::Algorithm;
 use proto::identity::{NodeId, RegistryId};
+use proto::lifecycle::Action;
 use proto::settings::Quota;
 use proto::upload::UploadId;
 
@@ -14,12 +15,9 @@ use super::*;
 use crate::command::encoding::DecodeError;
 use crate::command::fetched::{Fetched, FetchedManifest, StoreFetched};
 use crate::command::removal::{Removal, RemoveImage};
+use crate::command::retired::{DeleteOrArchive, ImageIdentifier};
 use crate::command::{Batch, Command, ImageRefusal, Receipt, Response};
-use crate::record::{EndedScan, ScanState, Source, StorageClass};
-
-fn any_tag() -> impl Strategy<Value = Tag> {
-    "[a-z]{1,128}".prop_map(|text| text.parse().unwrap())
-}
+use crate::record::{EndedScan, ScanState, Source};
 
 fn any_pull() -> impl Strategy<Value = Pull> {
     (any_repository(), any_digest(), any::<u64>()).prop_map(|(repository, digest, at_ms)| Pull {
@@ -58,12 +56,6 @@ fn any_fetched() -> impl Strategy<Value = ImageCommand> {
 
 pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageCommand> {
     let dialect = prop::sample::select(vec![PushRules::Oci, PushRules::Ecr, PushRules::Upstream]);
-    let target = prop::sample::select(vec![StorageClass::Active, StorageClass::Archived]);
-    let name = prop_oneof![
-        any_digest().prop_map(ImageIdentifier::Digest),
-        any_tag().prop_map(ImageIdentifier::Tag),
-        (any_digest(), any_tag()).prop_map(|(digest, tag)| ImageIdentifier::DigestAndTag(digest, tag)),
-    ];
     prop_oneof![
         (any_manifest(), dialect).prop_map(|(manifest, dialect)| ImageCommand::Put(PutImage {
             manifest,
@@ -71,40 +63,12 @@ pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageComm
             provenance: None
         })),
         any_fetched(),
-        (any_repository(), name).prop_map(|(repository, image)| ImageCommand::Delete { repository, image }),
         (any_repository(), any_digest())
-            .prop_map(|(repository, digest)| ImageCommand::DeleteManifest { repository, digest }),
-        (any_repository(), any_digest(), target).prop_map(|(repository, digest, target)| {
-            ImageCommand::SetStorageClass { repository, digest, target }
-        }),
+            .prop_map(|(repository, digest)| ImageCommand::Activate { repository, digest }),
         prop::collection::vec(any_pull(), 0..3).prop_map(ImageCommand::RecordPulls),
         (prop::option::of(any_repository()), any::<u64>()).prop_map(|(repository, pulls)| {
             ImageCommand::RecordTraffic(vec![(repository, Traffic { pulls, ..Traffic::default() })])
         }),
-        (
-            any_repository(),
-            any_digest(),
-            prop::collection::vec(any_tag(), 0..3),
-            any::<(u64, Option<u64>, Option<u64>, bool)>()
-        )
-            .prop_map(
-                |(repository, digest, tags, (pushed_ms, activated_ms, last_pull_ms, archives))| {
-                    let action = if archives { Action::Archive } else { Action::Expire };
-                    ImageCommand::DeleteOrArchive(DeleteOrArchive {
-                        repository,
-                        digest,
-                        tags,
-                        pushed_ms,
-                        activated_ms,
-                        last_pull_ms,
-                        idle_since_ms: None,
-                        only_tags: Vec::new(),
-                        action,
-                    })
-                }
-            ),
-        (any_repository(), any_digest())
-            .prop_map(|(repository, digest)| ImageCommand::UnlinkUnused { repository, digest }),
         (any_repository(), any_digest())
             .prop_map(|(repository, digest)| ImageCommand::LinkBlob { repository, digest }),
         (any_repository(), any_digest(), any::<u64>()).prop_map(|(repository, digest, lease_until_ms)| {
@@ -159,14 +123,13 @@ fn manifest() -> PutManifest {
 
 /// Returns commands of every kind that use all fields.
 fn commands_of_every_kind() -> Vec<ImageCommand> {
-    use ImageCommand as C;
+    use {ImageCommand as C, RetiredCommand as R};
     let (repository, digest) = (repository_id, digest_of(b"{}"));
     let tag = || "v1".parse().unwrap();
-    let delete = |image| C::Delete { repository: repository(), image };
-    let set = |target| C::SetStorageClass { repository: repository(), digest, target };
+    let delete = |image| C::Retired(R::Delete { repository: repository(), image });
     let delete_or_archive = |action, activated_ms| {
         let tags = vec![tag(), "v2".parse().unwrap()];
-        C::DeleteOrArchive(DeleteOrArchive {
+        C::Retired(R::DeleteOrArchive(DeleteOrArchive {
             repository: repository(),
             digest,
             tags,
@@ -176,7 +139,7 @@ fn commands_of_every_kind() -> Vec<ImageCommand> {
             idle_since_ms: None,
             only_tags: Vec::new(),
             action,
-        })
+        }))
     };
     let generation = UploadId::new(NodeId::new(1).unwrap(), 7);
     let commit = CommitBlob {
@@ -200,9 +163,9 @@ fn commands_of_every_kind() -> Vec<ImageCommand> {
         delete(ImageIdentifier::Digest(digest)),
         delete(ImageIdentifier::Tag(tag())),
         delete(ImageIdentifier::DigestAndTag(digest, tag())),
-        C::DeleteManifest { repository: repository(), digest },
-        set(StorageClass::Active),
-        set(StorageClass::Archived),
+        C::Retired(R::DeleteManifest { repository: repository(), digest }),
+        C::Activate { repository: repository(), digest },
+        C::Retired(R::Archive { repository: repository(), digest }),
         C::RecordPulls(vec![Pull { repository: repository(), digest, at_ms: 3 }]),
         C::RecordTraffic(vec![
             (Some(repository()), Traffic { requests: 1, pulls: 2, near_bytes: 3, far_bytes: 4 }),
@@ -212,9 +175,9 @@ fn commands_of_every_kind() -> Vec<ImageCommand> {
         C::Protect { repository: repository(), digest: None, until_ms: None },
         delete_or_archive(Action::Expire, None),
         delete_or_archive(Action::Archive, Some(3)),
-        C::UnlinkUnused { repository: repository(), digest },
+        C::Retired(R::UnlinkUnused { repository: repository(), digest }),
         C::DeleteExpiredTrash { repository: repository(), digest },
-        C::DeleteTag { repository: repository(), tag: tag(), digest: None },
+        C::Retired(R::DeleteTag { repository: repository(), tag: tag(), digest: None }),
         C::CountSizes { limit: 4 },
         C::LinkBlob { repository: repository(), digest },
         C::RecordReplica(RecordReplica {
@@ -247,9 +210,13 @@ fn commands_about_images_keep_their_bytes() {
 }
 
 #[test]
-fn the_deletion_of_a_tag_keeps_the_expected_image() {
+fn an_old_deletion_of_a_tag_keeps_the_expected_image() {
     let digest = Some(Digest::of(Algorithm::Sha256, b"x"));
-    let delete = ImageCommand::DeleteTag { repository: repository_id(), tag: "v1".parse().unwrap(), digest };
+    let delete = ImageCommand::Retired(RetiredCommand::DeleteTag {
+        repository: repository_id(),
+        tag: "v1".parse().unwrap(),
+        digest,
+    });
     let bytes = Batch { time_ms: 1, commands: vec![delete.clone().into()] }.encode();
     assert_eq!(Batch::decode(&bytes).unwrap().commands, [delete.into()]);
 }

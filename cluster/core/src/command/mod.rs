@@ -23,6 +23,7 @@ pub mod repository;
 mod repository_encoding;
 mod response;
 mod response_encoding;
+pub mod retired;
 
 use proto::digest::Digest;
 use proto::identity::RegistryId;
@@ -102,9 +103,7 @@ impl Command {
                 ImageCommand::ReleaseLink { .. } | ImageCommand::DeleteTrash { .. } => {
                     format_level::EARLY_COLLECTION
                 }
-                ImageCommand::DeleteOrArchive(ref change) if !change.only_tags.is_empty() => {
-                    format_level::IMAGE_USE
-                }
+                ImageCommand::Retired(ref retired) => retired.required_level(),
                 ImageCommand::Import(_) => format_level::IMPORTS,
                 ImageCommand::RecordEvent(_) => format_level::RECALLS,
                 ImageCommand::Remove(_) | ImageCommand::Lease { .. } | ImageCommand::AssignToCache(_) => {

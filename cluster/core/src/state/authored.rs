@@ -4,12 +4,12 @@
 //! that changes nothing causes none.
 
 use proto::digest::Digest;
-use proto::name::Tag;
+use proto::name::{Reference, Tag};
 
 use super::page::first_digests;
 use super::records::{ApplyContext, StateResult};
 use super::{event, image, manifest, repository, tag};
-use crate::command::image::{ImageCommand, ImageIdentifier, ImportImage, PutImage};
+use crate::command::image::{ImageCommand, ImportImage, PutImage};
 use crate::command::removal::{Planned, Removal, RemoveImage};
 use crate::command::{Author, Command, RepositoryCommand};
 use crate::format_level;
@@ -121,22 +121,17 @@ impl AffectedItems {
                 | ImageCommand::Import(ImportImage { manifest, .. }) => {
                     items(&manifest.repository, vec![manifest.digest], manifest.tags.clone())
                 }
-                ImageCommand::Delete { repository, image: ImageIdentifier::Digest(digest) }
-                | ImageCommand::DeleteManifest { repository, digest }
-                | ImageCommand::SetStorageClass { repository, digest, .. } => {
-                    items_with_tags(repository, vec![*digest])
-                }
-                ImageCommand::DeleteOrArchive(change) => {
-                    items_with_tags(&change.repository, vec![change.digest])
-                }
-                ImageCommand::Delete {
-                    repository,
-                    image: ImageIdentifier::Tag(name) | ImageIdentifier::DigestAndTag(_, name),
-                }
-                | ImageCommand::DeleteTag { repository, tag: name, .. } => {
-                    let digest = tag::tag(view, repository, name)?.map(|record| record.digest);
-                    items(repository, digest.into_iter().collect(), vec![name.clone()])
-                }
+                ImageCommand::Activate { repository, digest } => items_with_tags(repository, vec![*digest]),
+                ImageCommand::Retired(retired) => match retired.target() {
+                    Some((repository, Reference::Digest(digest))) => {
+                        items_with_tags(repository, vec![digest])
+                    }
+                    Some((repository, Reference::Tag(name))) => {
+                        let digest = tag::tag(view, repository, &name)?.map(|record| record.digest);
+                        items(repository, digest.into_iter().collect(), vec![name])
+                    }
+                    None => Ok(None),
+                },
                 _ => Ok(None),
             },
             Command::Repository(command) => match &**command {

@@ -23,25 +23,6 @@ pub struct SweepStep<T> {
     pub next: Option<Vec<u8>>,
 }
 
-/// Unlinks a blob that the repository does not need, if its lease is over. Deleting the last link starts a new lease.
-pub(super) fn unlink_unused<V: ViewMut>(
-    view: &mut V,
-    context: ApplyContext,
-    id: &RepositoryId,
-    digest: &Digest,
-) -> StateResult<Response, V> {
-    match (blob::link(view, id, digest)?, blob::blob(view, digest)?) {
-        (Some(link), Some(record))
-            if record.lease_until_ms < context.now_ms && !is_needed(view, id, digest, &link)? => {}
-        _ => return Ok(Response::Unchanged),
-    }
-    let unlinked = link::unlink(view, id, digest)?;
-    if blob::blob(view, digest)?.is_some_and(|record| record.links == 0) {
-        link::renew_lease(view, context, digest)?;
-    }
-    Ok(unlinked)
-}
-
 /// Applies [`crate::command::ImageCommand::ReleaseLink`].
 pub(super) fn release_link<V: ViewMut>(
     view: &mut V,
@@ -64,7 +45,7 @@ pub(super) fn release_link<V: ViewMut>(
 
 /// Returns whether the repository needs the blob. The reference count covers the layers of images. In addition, an
 /// index can contain layers, as build caches do, and a public repository can have a logo.
-fn is_needed<V: View>(
+pub(super) fn is_needed<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,

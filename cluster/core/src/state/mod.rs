@@ -43,6 +43,7 @@ pub mod referrer;
 pub mod registry_policy;
 pub mod removal;
 pub mod repository;
+mod retired;
 pub mod rewind;
 pub mod saved_state;
 mod settings;
@@ -56,7 +57,6 @@ pub use page::Page;
 use records::{ApplyContext, write};
 pub use records::{StateError, StateResult, last_rewind, log_time};
 
-use crate::command::ImageRefusal;
 use crate::command::{AuthoredCommand, Batch, Command, ImageCommand, Response};
 use crate::format_level;
 use crate::key;
@@ -172,10 +172,6 @@ fn apply_to_images<V: ViewMut>(
     context: ApplyContext,
     command: ImageCommand,
 ) -> StateResult<Response, V> {
-    // Its planner has seen an earlier level, and plans again.
-    if context.entry_level >= format_level::KEEPING && command.is_older_removal() {
-        return Ok(Response::ImageRefused(ImageRefusal::Changed));
-    }
     let arrival = command.arrival();
     let response = change_images(view, context, command)?;
     // Moving a tag stores its manifest once more, which completes nothing.
@@ -225,27 +221,11 @@ fn change_images<V: ViewMut>(
         ImageCommand::DropPendingTag { repository, tag, digest } => {
             fetched::drop_pending_tag(view, &repository, &tag, digest)
         }
-        ImageCommand::Delete { repository, image } => {
-            image::delete::delete(view, context, &repository, image)
-        }
-        ImageCommand::DeleteManifest { repository, digest } => {
-            image::delete::delete_unprotected(view, context, &repository, &digest)
-        }
-        ImageCommand::DeleteTag { repository, tag, digest } => {
-            let expected = digest.filter(|_| context.entry_level >= format_level::CONDITIONAL_UNTAGGING);
-            image::delete::delete_tag(view, context, &repository, &tag, expected)
-        }
-        ImageCommand::SetStorageClass { repository, digest, target } => {
-            image::storage_class::set(view, context, &repository, &digest, target)
+        ImageCommand::Activate { repository, digest } => {
+            image::storage_class::activate(view, context, &repository, &digest)
         }
         ImageCommand::Protect { repository, digest, until_ms } => {
             image::protection::set(view, context, &repository, digest.as_ref(), until_ms)
-        }
-        ImageCommand::DeleteOrArchive(change) => {
-            image::delete_or_archive::delete_or_archive(view, context, change)
-        }
-        ImageCommand::UnlinkUnused { repository, digest } => {
-            collection::unlink_unused(view, context, &repository, &digest)
         }
         ImageCommand::ReleaseLink { repository, digest, lease_until_ms } => {
             collection::release_link(view, &repository, &digest, lease_until_ms)
@@ -259,6 +239,7 @@ fn change_images<V: ViewMut>(
         ImageCommand::RecordPulls(pulls) => image::record_pulls(view, context, &pulls),
         ImageCommand::RecordTraffic(traffic) => usage::add_traffic(view, context, traffic),
         ImageCommand::CountSizes { limit } => usage::count_all(view, limit),
+        ImageCommand::Retired(command) => retired::apply(view, context, command),
     }
 }
 

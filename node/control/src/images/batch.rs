@@ -230,12 +230,12 @@ pub async fn set_storage_class(
     }
     // The image comes last, so that it can be pulled as soon as it is active.
     for part in archived {
-        let command = ImageCommand::SetStorageClass { repository: repository.clone(), digest: part, target };
+        let command = ImageCommand::Activate { repository: repository.clone(), digest: part };
         match control.change_image(actor, command).await {
             Ok(_) | Err(Error::NoImage) => {}
             Err(error) => return Err(error),
         }
     }
-    let command = ImageCommand::SetStorageClass { repository: repository.clone(), digest, target };
+    let command = ImageCommand::Activate { repository: repository.clone(), digest };
     Ok(control.change_image(actor, command).await?.map(|()| digest))
 }

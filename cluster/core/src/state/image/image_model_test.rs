@@ -48,7 +48,7 @@ fn any_command() -> impl Strategy<Value = Command> {
             RemoveImage::of_user(id(name), None, removal).into()
         }),
         1 => (name(), content()).prop_map(|(name, content)| {
-            ImageCommand::SetStorageClass { repository: id(name), digest: digest(content), target: StorageClass::Active }.into()
+            ImageCommand::Activate { repository: id(name), digest: digest(content) }.into()
         }),
     ]
 }

@@ -157,12 +157,7 @@ pub(super) fn untag(name: &str) -> Command {
 }
 
 pub(super) fn activate(content: &str) -> Command {
-    ImageCommand::SetStorageClass {
-        repository: id("a"),
-        digest: digest(content),
-        target: StorageClass::Active,
-    }
-    .into()
+    ImageCommand::Activate { repository: id("a"), digest: digest(content) }.into()
 }
 
 /// Returns the response to the removal of an image with these tags.

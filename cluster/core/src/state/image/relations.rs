@@ -13,12 +13,11 @@ use proto::role::{Role, is_typed_as_attachment};
 
 use super::lookup::{MAX_READS, is_archived, state};
 use super::rows::manifests_containing;
-use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageState, ManifestRecord};
 use crate::state::manifest::manifest;
 use crate::state::page::{first_digests, has_match, page};
-use crate::state::records::{ApplyContext, StateError, StateResult};
+use crate::state::records::{StateError, StateResult};
 use crate::state::tag;
 use crate::view::View;
 
@@ -249,23 +248,8 @@ pub struct ParentIndexes {
     pub active: Option<Digest>,
 }
 
-/// Returns the indexes that keep a command from deleting or archiving a manifest. In entries of older levels, lists do
-/// so too.
-pub(super) fn blocking_indexes<V: View>(
-    view: &V,
-    context: ApplyContext,
-    id: &RepositoryId,
-    digest: &Digest,
-    record: &ManifestRecord,
-) -> StateResult<ParentIndexes, V> {
-    if context.entry_level >= format_level::IMAGE_ROLES {
-        return holding_indexes(view, id, digest, record);
-    }
-    parent_indexes(view, id, digest, |_| Ok(true))
-}
-
 /// Returns indexes that contain a manifest and are no lists.
-pub(super) fn holding_indexes<V: View>(
+pub(in crate::state) fn holding_indexes<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,
@@ -274,7 +258,7 @@ pub(super) fn holding_indexes<V: View>(
     parent_indexes(view, id, digest, |index| holds(view, id, index, record))
 }
 
-fn parent_indexes<V: View>(
+pub(in crate::state) fn parent_indexes<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,

@@ -3,8 +3,9 @@
 use super::super::tests::{at, digest, id, manifest, old_put, old_view, push, put_by, restart, view};
 use super::super::{gaps, role, tag_sources, trashed};
 use super::*;
-use crate::command::image::{AssignToCache, ImageCommand, ImageIdentifier, Provenance, PushRules, PutImage};
+use crate::command::image::{AssignToCache, ImageCommand, Provenance, PushRules, PutImage};
 use crate::command::node::{DiskState, NodeCommand, NodeInfo, UpdateNode};
+use crate::command::retired::{ImageIdentifier, RetiredCommand};
 use crate::command::{Author, Command, PutManifest};
 use crate::format_level::{KEEPING, KEPT_RELEASES, NEXT, RECALLS, SEPARATE_ATTACHMENTS, SupportedLevels};
 use crate::record::{Expiry, Source};
@@ -38,9 +39,11 @@ fn an_old_deletion_that_a_rise_of_the_level_interrupts_leaves_leftovers() {
     let mut view = old_view(RECALLS);
     at(&mut view, 1, old_put(PushRules::Oci, manifest("a", "amd64", &[], &[])));
     at(&mut view, 2, old_put(PushRules::Oci, manifest("a", "index", &["amd64"], &["v1"])));
-    let older = |content| ImageCommand::Delete {
-        repository: id("a"),
-        image: ImageIdentifier::Digest(digest(content)),
+    let older = |content| {
+        ImageCommand::Retired(RetiredCommand::Delete {
+            repository: id("a"),
+            image: ImageIdentifier::Digest(digest(content)),
+        })
     };
     assert!(matches!(at(&mut view, 3, older("index").into()), Response::ImagesDeleted(_)));
     restart(&mut view, KEEPING, 3);

@@ -5,40 +5,27 @@ use proto::digest::Digest;
 use super::super::records::{ApplyContext, StateResult};
 use super::count;
 use super::lookup::{Image, image, put_state};
-use super::protection::is_protected;
-use super::relations::blocking_indexes;
 use crate::command::{ImageRefusal, Response};
 use crate::key::RepositoryId;
 use crate::record::{ImageState, StorageClass};
 use crate::view::ViewMut;
 
-pub(in crate::state) fn set<V: ViewMut>(
+pub(in crate::state) fn activate<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     id: &RepositoryId,
     digest: &Digest,
-    target: StorageClass,
 ) -> StateResult<Response, V> {
     let Some(image) = image(view, id, digest)? else {
         return Ok(Response::ImageRefused(ImageRefusal::NotFound));
     };
-    if image.state.class == target {
-        return Ok(Response::ImageChanged);
+    if image.state.class == StorageClass::Archived {
+        change(view, context, id, digest, &image, StorageClass::Active)?;
     }
-    if target == StorageClass::Archived {
-        if is_protected(view, context.now_ms, id, digest)? {
-            return Ok(Response::ImageRefused(ImageRefusal::Protected));
-        }
-        // Clients that pull the index also pull its children.
-        if let Some(index) = blocking_indexes(view, context, id, digest, &image.manifest)?.active {
-            return Ok(Response::ImageRefused(ImageRefusal::IndexNotArchived(index)));
-        }
-    }
-    change(view, context, id, digest, &image, target)?;
     Ok(Response::ImageChanged)
 }
 
-pub(super) fn change<V: ViewMut>(
+pub(in crate::state) fn change<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     id: &RepositoryId,

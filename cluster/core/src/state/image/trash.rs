@@ -29,7 +29,7 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 
 /// Returns the record and the content with which an image is put into the trash after its deletion. `None`: the
 /// registry has no trash.
-pub(super) fn trash_record<V: View>(
+pub(in crate::state) fn trash_record<V: View>(
     view: &V,
     context: ApplyContext,
     id: &RepositoryId,
@@ -84,7 +84,7 @@ pub(super) fn named_subjects(digest: &Digest, record: &TrashRecord) -> Vec<Tag> 
 }
 
 /// Puts an image into the trash. Replaces an earlier entry of the same image.
-pub(super) fn put<V: ViewMut>(
+pub(in crate::state) fn put<V: ViewMut>(
     view: &mut V,
     id: &RepositoryId,
     digest: &Digest,
