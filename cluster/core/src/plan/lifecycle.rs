@@ -111,7 +111,7 @@ pub fn read_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<Life
                     .first_pushed_ms
                     .or(image.state.activated_ms.and(Some(record.pushed_ms))),
                 counts_repeated_pushes: true,
-                is_imported: matches!(record.source, Some(Source::Import(_))),
+                is_imported: matches!(image.source(), Source::Import(_)),
                 // One of its two forms is an index of layers.
                 is_build_cache: record.artifact_type.as_deref() == Some(BUILD_CACHE_TYPE)
                     || (record.is_index() && !record.blobs.is_empty())

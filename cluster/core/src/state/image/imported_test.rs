@@ -1,15 +1,18 @@
 //! Tests that imported images keep their times, and that changes in this registry win over the source.
 
+use proto::import::AUTHOR_PREFIX;
 use proto::name::Tag;
 use proto::settings::DocumentId;
 
 use super::super::images;
-use super::super::tests::{at, digest, id, manifest, push, untag, view};
+use super::super::tests::{at, digest, id, manifest, old_view, push, untag, view};
 use super::*;
 use crate::command::Command;
 use crate::command::RepositoryCommand;
 use crate::command::image::ImageCommand;
 use crate::command::repository::{DocumentCondition, PutRegistryDocument};
+use crate::plan::lifecycle::read_images;
+use crate::record::ManifestOrigin;
 use crate::state::tag;
 use crate::view::MemoryView;
 
@@ -19,8 +22,7 @@ fn name() -> DocumentId {
     "old".parse().unwrap()
 }
 
-fn with_import() -> MemoryView {
-    let mut view = view();
+fn with_import(mut view: MemoryView) -> MemoryView {
     let put = PutRegistryDocument {
         registry: id("a").registry,
         kind: RegistryDocument::Import,
@@ -34,14 +36,16 @@ fn with_import() -> MemoryView {
 }
 
 fn import(view: &mut MemoryView, content: &str, tags: &[&str], pushed_ms: Option<u64>) -> Response {
-    let manifest = manifest("a", content, &[], tags);
+    let mut manifest = manifest("a", content, &[], tags);
+    manifest.origin =
+        Some(ManifestOrigin { pushed_by: format!("{AUTHOR_PREFIX}old.example"), platform: None });
     let command = ImportImage { manifest, import: name(), pushed_ms, last_pull_ms: Some(u64::MAX) };
     at(view, NOW_MS, ImageCommand::Import(command).into())
 }
 
 fn stored(view: &MemoryView, content: &str) -> (u64, bool) {
     let image = image(view, &id("a"), &digest(content)).unwrap().unwrap();
-    assert!(!image.state.is_from_upstream);
+    assert!(!image.state.is_evictable());
     (image.manifest.pushed_ms, image.state.is_undated)
 }
 
@@ -51,7 +55,7 @@ fn target(view: &MemoryView, name: &str) -> Option<Digest> {
 
 #[test]
 fn images_are_ordered_by_their_times_in_the_source() {
-    let mut view = with_import();
+    let mut view = with_import(view());
     for (content, pushed_ms) in [("v10", 30), ("future", 5000), ("v9", 20)] {
         import(&mut view, content, &[content], Some(pushed_ms));
     }
@@ -64,7 +68,7 @@ fn images_are_ordered_by_their_times_in_the_source() {
 
 #[test]
 fn only_an_undated_image_gets_another_time() {
-    let mut view = with_import();
+    let mut view = with_import(view());
     import(&mut view, "m", &[], None);
     assert_eq!(stored(&view, "m"), (NOW_MS, true));
     import(&mut view, "m", &[], Some(20));
@@ -79,7 +83,7 @@ fn only_an_undated_image_gets_another_time() {
 
 #[test]
 fn tags_that_were_pushed_or_deleted_here_stay_so() {
-    let mut view = with_import();
+    let mut view = with_import(view());
     let tags = ["follows", "pushed", "deleted"];
     import(&mut view, "first", &tags, Some(10));
     push(&mut view, NOW_MS, manifest("a", "own", &[], &["pushed"]));
@@ -90,10 +94,19 @@ fn tags_that_were_pushed_or_deleted_here_stay_so() {
 
 #[test]
 fn a_removed_import_stores_nothing() {
-    let mut view = with_import();
+    let mut view = with_import(view());
     let (registry, kind) = (id("a").registry, RegistryDocument::Import);
     let remove = RepositoryCommand::DeleteRegistryDocument { registry, kind, id: name() };
     at(&mut view, NOW_MS, Command::Repository(Box::new(remove)));
     assert_eq!(import(&mut view, "m", &["v1"], None), Response::ImageRefused(ImageRefusal::NotFound));
     assert_eq!(target(&view, "v1"), None);
+}
+
+#[test]
+fn lifecycle_rules_know_an_import_also_in_old_records() {
+    for view in [old_view(format_level::IMPORTS), view()] {
+        let mut view = with_import(view);
+        import(&mut view, "m", &["v1"], Some(10));
+        assert!(read_images(&view, &id("a")).unwrap()[0].counting.is_imported);
+    }
 }
