@@ -32,6 +32,7 @@ pub(crate) async fn restore_with<F: Future<Output = RefusableResult<(), Manifest
         let Some((record, content)) = trashed_manifest(&reader, repository, digest)? else {
             return Ok(Ok(None));
         };
+        let is_cached = record.is_cached();
         let mut tags = Vec::new();
         for tag in record.tags {
             // Attached manifests are found by their fallback tags only.
@@ -44,7 +45,7 @@ pub(crate) async fn restore_with<F: Future<Output = RefusableResult<(), Manifest
         let manifest = Manifest::parse(Some(&record.media_type), &content);
         let mut manifest = manifest.map_err(|_| RegistryError::Unexpected)?;
         // A cache may not have had all layers. It fetches them when they are pulled.
-        manifest.blobs.iter_mut().for_each(|blob| blob.foreign |= record.is_from_upstream);
+        manifest.blobs.iter_mut().for_each(|blob| blob.foreign |= is_cached);
         // No existing tag may move. Without tags, it does not matter whether the image exists already.
         let condition = (!tags.is_empty()).then_some(Condition::IfNoneMatchAny);
         let (digest, by) = (*digest, by.clone());

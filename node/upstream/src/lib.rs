@@ -265,7 +265,7 @@ pub fn upstream_of_image(
         RepositoryRecords::new(&import.name, repository).imported_ms(&reader, *digest)
     };
     let is_fetched = state::image::image(&reader, repository, digest)?
-        .is_none_or(|image| image.state.is_from_upstream)
+        .is_none_or(|image| image.source().is_cache())
         || upstream.import.as_ref().map(imported_ms).transpose()?.flatten().is_some();
     Ok((is_fetched || is_tagged_by(&reader, repository, *digest, &upstream)?).then_some(upstream))
 }

@@ -143,6 +143,26 @@ fn nothing_proposes_a_retired_command() {
     assert!(files.is_empty(), "use `store::removal::remove`: {files:#?}");
 }
 
+/// Other crates cannot see these fields.
+#[test]
+fn only_records_and_their_sources_know_the_older_form_of_a_source() {
+    const OLDER: [&str; 7] = [
+        "TagOrigin",
+        ".is_from_upstream",
+        "client_tags",
+        "upstream_tags",
+        "was_pushed_again",
+        "record.source",
+        "manifest.source",
+    ];
+    let mut files = [code_below("cluster/core/src/state"), code_below("cluster/core/src/plan")].concat();
+    files.retain(|(file, code)| {
+        !file.ends_with("image/source.rs") && OLDER.iter().any(|name| code.contains(name))
+    });
+    let files: Vec<_> = files.into_iter().map(|(file, _)| file).collect();
+    assert!(files.is_empty(), "ask `Image::source` or `tag_source`: {files:#?}");
+}
+
 #[test]
 fn only_apply_knows_the_levels_of_earlier_releases() {
     const APPLY: [&str; 4] = ["command/", "record/", "state/", "format_level.rs"];

@@ -6,6 +6,7 @@ use proto::name::Tag;
 use proto::settings::{DocumentId, Quota};
 
 use super::fetched::StoreFetched;
+pub use super::image_identifier::ImageIdentifier;
 use super::push::{CommitBlob, MountBlob, PutManifest};
 use super::removal::RemoveImage;
 use super::retired::RetiredCommand;

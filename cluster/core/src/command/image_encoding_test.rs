@@ -14,8 +14,9 @@ use super::super::encoding::tests::{any_digest, any_manifest, any_repository, ch
 use super::*;
 use crate::command::encoding::DecodeError;
 use crate::command::fetched::{Fetched, FetchedManifest, StoreFetched};
+use crate::command::image::ImageIdentifier;
 use crate::command::removal::{Removal, RemoveImage};
-use crate::command::retired::{DeleteOrArchive, ImageIdentifier};
+use crate::command::retired::DeleteOrArchive;
 use crate::command::{Batch, Command, ImageRefusal, Receipt, Response};
 use crate::record::{EndedScan, ScanState, Source};
 

@@ -10,6 +10,7 @@ pub mod encoding;
 pub mod fetched;
 pub mod image;
 mod image_encoding;
+mod image_identifier;
 pub mod job;
 mod job_encoding;
 pub mod node;

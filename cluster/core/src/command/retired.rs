@@ -8,14 +8,15 @@ use proto::wire::command as wire;
 use wire::command::Kind as OuterKind;
 use wire::image_command::Kind;
 
+use super::image_identifier::ImageIdentifier;
 use crate::codec::{WireError, WireField, choice, message, oneof};
 use crate::format_level;
 use crate::key::RepositoryId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RetiredCommand {
-    /// Removes tags and images by the rules of Amazon ECR's BatchDeleteImage. An image that an index lists is not
-    /// deleted.
+    /// Removes tags and images by the rules of Amazon ECR's BatchDeleteImage. An image goes with its last tag, but not
+    /// while an index lists it.
     Delete {
         repository: RepositoryId,
         image: ImageIdentifier,
@@ -41,17 +42,6 @@ pub enum RetiredCommand {
         repository: RepositoryId,
         digest: Digest,
     },
-}
-
-/// Name of an image that a command deletes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ImageIdentifier {
-    /// Deletes the image with all its tags.
-    Digest(Digest),
-    /// Deletes the tag, and the image if this was its last tag.
-    Tag(Tag),
-    /// As `Tag`, but refused if the tag points to another image.
-    DigestAndTag(Digest, Tag),
 }
 
 /// Moves an image to the trash or archives it, by the rules of [`RetiredCommand::Delete`] or

@@ -23,9 +23,9 @@ pub struct ImageState {
     pub activated_ms: Option<u64>,
     /// The image is neither deleted nor archived before this time.
     pub protected_until_ms: Option<u64>,
-    /// Whether the image came from the upstream registry of a cache, which may have more of its platforms and signatures.
+    /// Older form of a source that is a cache: ask [`crate::state::image::Image::source`].
     /// Before [`crate::format_level::IMAGE_ROLES`], a push cleared this.
-    pub is_from_upstream: bool,
+    pub(crate) is_from_upstream: bool,
     /// The image has at most this many tags. `None`: unknown, which is usual for images with few tags.
     pub tag_bound: Option<u64>,
     /// Time of the last push after the first one.
@@ -39,7 +39,7 @@ pub struct ImageState {
     /// Whether an index that held the image was deleted, at [`crate::format_level::IMAGE_ROLES`] or later.
     pub was_part: bool,
     /// Whether another source than the first has sent the manifest too. Caches do not count.
-    pub has_other_source: bool,
+    pub(crate) has_other_source: bool,
 }
 
 impl ImageState {
@@ -159,24 +159,39 @@ pub struct TrashRecord {
     /// The image may be deleted for good after this time.
     pub until_ms: u64,
     /// Subset of `tags` with a client as their source, for entries before [`crate::format_level::KEEPING`].
-    pub client_tags: Vec<Tag>,
+    pub(crate) client_tags: Vec<Tag>,
     /// Like `client_tags`, for a cache or an import.
-    pub upstream_tags: Vec<Tag>,
+    pub(crate) upstream_tags: Vec<Tag>,
     /// See [`ImageState::is_from_upstream`].
-    pub is_from_upstream: bool,
+    pub(crate) is_from_upstream: bool,
     /// Whether a client has pushed an image from upstream.
-    pub was_pushed_again: bool,
+    pub(crate) was_pushed_again: bool,
     /// See [`ImageState::was_part`].
     pub was_part: bool,
     /// `None`: the image was deleted before [`crate::format_level::KEEPING`], and the following fields are empty.
-    pub source: Option<Source>,
+    pub(crate) source: Option<Source>,
     /// See [`ImageState::has_other_source`].
-    pub has_other_source: bool,
+    pub(crate) has_other_source: bool,
     /// See [`super::ManifestRecord::age_ms`].
     pub first_pushed_ms: Option<u64>,
-    pub tag_sources: BTreeMap<Tag, Source>,
+    pub(crate) tag_sources: BTreeMap<Tag, Source>,
     /// Subjects with which an attachment was removed, each by its fallback tag. Empty if it was withdrawn.
     pub removed_with: Vec<Tag>,
+}
+
+impl TrashRecord {
+    /// Whether a cache has brought the image.
+    pub fn is_cached(&self) -> bool {
+        self.source.as_ref().map_or(self.is_from_upstream, Source::is_cache)
+    }
+
+    /// Whether an attachment was deleted by itself, and not with its subject, which went at `subject_deleted_ms`.
+    pub(crate) fn is_withdrawn(&self, subject_deleted_ms: u64) -> bool {
+        match self.source {
+            Some(_) => self.removed_with.is_empty(),
+            None => self.deleted_ms < subject_deleted_ms,
+        }
+    }
 }
 
 record!(

@@ -199,7 +199,19 @@ pub struct TagRecord {
     /// `None`: the tag was set before [`crate::format_level::IMAGE_ROLES`].
     pub(crate) origin: Option<TagOrigin>,
     /// `None`: the tag was set before [`crate::format_level::KEEPING`]. See [`crate::state::image::tag_source`].
-    pub source: Option<Source>,
+    pub(crate) source: Option<Source>,
+}
+
+impl TagRecord {
+    /// Whether the record itself names this source. An older record names none.
+    pub fn names_source(&self, source: &Source) -> bool {
+        self.source.as_ref() == Some(source)
+    }
+
+    /// Whether the record says that a client, a replication or a cache has set the tag.
+    pub(crate) fn is_of_client_or_cache(&self) -> bool {
+        self.origin == Some(TagOrigin::Client) || self.source.as_ref().is_some_and(Source::is_cache)
+    }
 }
 
 /// Kind of a tag's source, as entries before [`crate::format_level::KEEPING`] know it.
@@ -235,7 +247,7 @@ pub struct ManifestRecord {
     pub origin: Option<ManifestOrigin>,
     /// `None`: the manifest was pushed before [`crate::format_level::KEEPING`]. See
     /// [`crate::state::image::Image::source`].
-    pub source: Option<Source>,
+    pub(crate) source: Option<Source>,
     /// Time of the first push anywhere, if it was before `pushed_ms`.
     pub first_pushed_ms: Option<u64>,
     /// Route of the copy that brought it. `None`: it was pushed here, or before [`crate::format_level::ROUTES`].

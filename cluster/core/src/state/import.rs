@@ -25,8 +25,7 @@ use super::page::first_keys;
 use super::records::{ApplyContext, StateResult, write};
 use super::{manifest, tag};
 use crate::key::{self, RepositoryId};
-use crate::record::{DocumentRecord, RegistryDocument};
-use crate::record::{Source, TagOrigin};
+use crate::record::{DocumentRecord, RegistryDocument, TagRecord};
 use crate::view::{View, ViewMut};
 pub use plan::{KnownTag, TagPlan, is_wanted, plan_tag};
 
@@ -91,10 +90,7 @@ impl RepositoryRecords {
         let here = tag::tag(view, &self.repository, name)?;
         let imported = self.read(view, &self.id(&Reference::Tag(name.clone())))?;
         Ok(KnownTag {
-            is_of_other: here.as_ref().is_some_and(|record| {
-                record.origin == Some(TagOrigin::Client)
-                    || record.source.as_ref().is_some_and(Source::is_cache)
-            }),
+            is_of_other: here.as_ref().is_some_and(TagRecord::is_of_client_or_cache),
             here: here.map(|record| record.digest),
             imported: imported.and_then(|record| record.text.parse().ok()),
         })

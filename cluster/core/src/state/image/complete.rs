@@ -7,7 +7,8 @@ use proto::image_manifests::entries;
 use proto::manifest::Manifest;
 use proto::name::Tag;
 
-use super::lookup::{MAX_READS, is_archived, state};
+use super::lookup::{MAX_READS, is_archived};
+use super::source::is_cached;
 use crate::key::{self, RepositoryId};
 use crate::record::{ManifestRecord, PendingTag};
 use crate::state::manifest::{manifest, manifest_content, manifest_with_late_layers};
@@ -87,7 +88,7 @@ fn shows_all_layers<V: View>(
 ) -> StateResult<bool, V> {
     if record.foreign_layers.is_empty() {
         // Before `format_level::LATE_LAYERS`, the record of a cached manifest did not name its missing layers.
-        return Ok(!record.is_index() && !state(view, id, digest)?.is_from_upstream);
+        return Ok(!record.is_index() && !is_cached(view, id, digest)?);
     }
     Ok(record.foreign_layers.iter().all(|layer| record.blobs.binary_search(layer).is_ok()))
 }

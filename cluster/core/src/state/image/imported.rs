@@ -6,13 +6,13 @@ use proto::name::Reference;
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{document, import};
 use super::lookup::{Image, image, put_state};
+use super::source::{Sender, is_only_cached};
 use super::{put, rows};
-use crate::command::image::{ImportImage, Provenance};
+use crate::command::image::{ImportImage, Provenance, PushRules};
 use crate::command::{ImageRefusal, Response};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
-use crate::record::{ManifestRecord, RegistryDocument};
-use crate::record::{Source, TagOrigin};
+use crate::record::{ManifestRecord, RegistryDocument, Source};
 use crate::state::import::TagPlan;
 use crate::view::ViewMut;
 
@@ -43,31 +43,24 @@ pub(in crate::state) fn store<V: ViewMut>(
     put.tags = tags.clone();
     let origin = put.origin.clone();
     // An image that a client has pushed here keeps its times, and so does one that has those of the source.
-    let takes_times = image(view, &id, &digest)?.is_none_or(|Image { state, .. }| {
-        state.is_undated || if has_origins { state.is_evictable() } else { state.is_from_upstream }
-    });
+    let takes_times = image(view, &id, &digest)?
+        .is_none_or(|Image { state, .. }| state.is_undated || is_only_cached(context, &state));
     let source = (context.entry_level >= format_level::KEEPING).then(|| Source::Import(Some(name.clone())));
-    let sent = (source.as_ref(), source.clone().map(Provenance::from));
-    let response =
-        put::put_manifest(view, context, put, sent, |_| (Some(TagOrigin::Upstream), source.clone()))?;
+    let sender = Sender { rules: PushRules::Upstream, source: source.clone(), trashed: None };
+    let response = put::put_manifest(view, context, put, &sender, source.clone().map(Provenance::from))?;
     if !matches!(response, Response::ManifestStored { .. }) {
         return Ok(response);
     }
     for reference in tags.into_iter().map(Reference::Tag).chain([Reference::Digest(digest)]) {
         records.record(view, context, &reference, digest)?;
     }
-    if takes_times && let Some(Image { manifest: before, mut state }) = image(view, &id, &digest)? {
-        // The import takes the place of a cache, which could fetch the image again.
-        let replaces_cache = state.is_from_upstream && source.is_some();
-        state.has_other_source &= !replaces_cache;
-        let manifest = ManifestRecord {
-            source: if replaces_cache { source } else { before.source.clone() },
-            pushed_ms: pushed_ms.map_or(before.pushed_ms, |pushed_ms| pushed_ms.min(context.now_ms)),
-            origin: origin.or_else(|| before.origin.clone()),
-            ..before.clone()
-        };
+    if takes_times && let Some(found) = image(view, &id, &digest)? {
+        let before = found.manifest.clone();
+        let Image { mut manifest, mut state } = found.taken_from_cache(source);
+        manifest.pushed_ms = pushed_ms.map_or(before.pushed_ms, |pushed_ms| pushed_ms.min(context.now_ms));
+        manifest.origin = origin.or(manifest.origin);
         replace_manifest(view, &id, &digest, &before, &manifest);
-        (state.is_undated, state.is_from_upstream) = (pushed_ms.is_none(), false);
+        state.is_undated = pushed_ms.is_none();
         state.last_pull_ms = state.last_pull_ms.max(last_pull_ms.map(|pull_ms| pull_ms.min(context.now_ms)));
         put_state(view, context, &id, &digest, &manifest, state);
     }

@@ -10,7 +10,6 @@ use super::super::{blob, manifest};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageRecord, ImageState, ManifestRecord, StorageClass};
-use crate::record::{TagOrigin, TagRecord};
 use crate::view::{View, ViewMut};
 
 /// Manifest with the state that can change while the manifest stays the same.
@@ -131,13 +130,4 @@ impl SizeCalculation {
         }
         Ok(blob_bytes.saturating_add(largest_child))
     }
-}
-
-/// Returns the kind of a tag's source, as entries before [`format_level::KEEPING`] know it.
-pub(super) fn tag_origin<V: View>(view: &V, id: &RepositoryId, tag: &TagRecord) -> StateResult<TagOrigin, V> {
-    Ok(match tag.origin {
-        Some(origin) => origin,
-        None if state(view, id, &tag.digest)?.is_from_upstream => TagOrigin::Upstream,
-        None => TagOrigin::Client,
-    })
 }

@@ -12,16 +12,15 @@ use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, link, repository, tag, usage};
 use super::arrival::{Arriving, gaps};
 use super::immutability::is_immutable;
-use super::lookup::{MAX_READS, image, put_state, state, tag_origin};
-use super::source::tag_source;
+use super::lookup::{MAX_READS, image, put_state, state};
+use super::source::Sender;
 use super::tag_quota::{self, TagCheck};
 use super::{count, last_use, rows, scan, trash};
 use crate::command::image::{Provenance, PushRules, PutImage};
 use crate::command::{ImageRefusal, PutManifest, RepositoryRefusal, Response};
 use crate::format_level;
 use crate::key;
-use crate::record::{ImageState, ManifestRecord, ReferrerRecord, StorageClass, TagRecord};
-use crate::record::{Source, TagOrigin};
+use crate::record::{ImageState, ManifestRecord, ReferrerRecord, Source, StorageClass};
 use crate::view::{View, ViewMut};
 
 pub(in crate::state) fn push<V: ViewMut>(
@@ -31,8 +30,9 @@ pub(in crate::state) fn push<V: ViewMut>(
 ) -> StateResult<Response, V> {
     let PutImage { manifest: mut put, rules, mut provenance } = put;
     let (id, digest) = (put.repository.clone(), put.digest);
-    let has_origins = context.entry_level >= format_level::IMAGE_ROLES;
-    let mut trashed = None;
+    // A restore is no new source. Apply asks for the same attachments as after a push.
+    let source = provenance.as_ref().map(|provenance| provenance.source.clone());
+    let mut sender = Sender { rules, source, trashed: None };
     match rules {
         PushRules::Oci => {}
         PushRules::Ecr => {
@@ -40,79 +40,17 @@ pub(in crate::state) fn push<V: ViewMut>(
                 return Ok(Response::ImageRefused(refusal));
             }
         }
-        PushRules::Upstream => put.tags = movable_tags(view, &put, provenance.as_ref(), has_origins)?,
-        PushRules::Trash => trashed = trash::trashed(view, &id, &digest)?,
+        PushRules::Upstream => put.tags = sender.movable_tags(view, context, &put)?,
+        PushRules::Trash => sender.trashed = trash::trashed(view, &id, &digest)?,
     }
-    // A restore is no new source. Apply asks for the same attachments as after a push.
-    let sender = provenance.as_ref().map(|provenance| provenance.source.clone());
-    if let Some(trashed) = trashed.as_ref().filter(|_| sender.is_some()) {
+    if let Some(trashed) = sender.trashed.as_ref().filter(|_| provenance.is_some()) {
         provenance = trashed.source.clone().map(Provenance::from);
     }
-    let origin_of = |name: &Tag| {
-        let source = match &trashed {
-            Some(trashed) => trashed.tag_sources.get(name).filter(|_| sender.is_some()),
-            None => sender.as_ref(),
-        };
-        let origin = match (&trashed, source) {
-            (_, Some(Source::Cache(_) | Source::Import(_))) => Some(TagOrigin::Upstream),
-            _ if rules == PushRules::Upstream => Some(TagOrigin::Upstream),
-            (Some(trashed), _) if trashed.upstream_tags.binary_search(name).is_ok() => {
-                Some(TagOrigin::Upstream)
-            }
-            (Some(trashed), _) if trashed.client_tags.binary_search(name).is_err() => None,
-            _ => Some(TagOrigin::Client),
-        };
-        (origin, source.cloned())
-    };
-    let response = put_manifest(view, context, put, (sender.as_ref(), provenance), origin_of)?;
-    let Response::ManifestStored { created, .. } = response else { return Ok(response) };
-    // A cache also stores an image again when no client pulls it.
-    if (rules != PushRules::Upstream && !created)
-        || trashed.as_ref().is_some_and(|trashed| trashed.was_pushed_again)
-    {
-        last_use::record_repeated_push(view, context, &id, &digest)?;
-    }
-    let is_from_upstream = match rules {
-        PushRules::Upstream => created.then_some(true),
-        PushRules::Trash => trashed.as_ref().is_some_and(|trashed| trashed.is_from_upstream).then_some(true),
-        PushRules::Oci | PushRules::Ecr => (!has_origins && !created).then_some(false),
-    };
-    let had_other_source = trashed.is_some_and(|trashed| trashed.has_other_source);
-    if (is_from_upstream.is_some() || had_other_source)
-        && let Some(stored) = image(view, &id, &digest)?
-    {
-        let state = ImageState {
-            is_from_upstream: is_from_upstream.unwrap_or(stored.state.is_from_upstream),
-            has_other_source: had_other_source || stored.state.has_other_source,
-            ..stored.state
-        };
-        if state != stored.state {
-            put_state(view, context, &id, &digest, &stored.manifest, state);
-        }
+    let response = put_manifest(view, context, put, &sender, provenance)?;
+    if let Response::ManifestStored { created, .. } = response {
+        sender.mark_image(view, context, &id, &digest, created)?;
     }
     Ok(response)
-}
-
-/// Returns the tags that a cache may set: those that are free, and its own.
-fn movable_tags<V: View>(
-    view: &V,
-    put: &PutManifest,
-    cache: Option<&Provenance>,
-    has_origins: bool,
-) -> StateResult<Vec<Tag>, V> {
-    let (id, mut movable) = (&put.repository, Vec::new());
-    for name in &put.tags {
-        let is_movable = match (tag::tag(view, id, name)?, cache) {
-            (None, _) => true,
-            (Some(record), Some(cache)) => cache.source.owns(&tag_source(view, id, name, &record)?),
-            (Some(record), None) => {
-                let record = TagRecord { origin: record.origin.filter(|_| has_origins), ..record };
-                tag_origin(view, id, &record)? == TagOrigin::Upstream
-            }
-        };
-        movable.extend(is_movable.then(|| name.clone()));
-    }
-    Ok(movable)
 }
 
 /// Returns why Amazon ECR refuses the push, in addition to the general checks. With `has_source`, a tag brings back
@@ -156,8 +94,8 @@ pub(super) fn put_manifest<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     mut put: PutManifest,
-    (sender, provenance): (Option<&Source>, Option<Provenance>),
-    origin_of: impl Fn(&Tag) -> (Option<TagOrigin>, Option<Source>),
+    sender: &Sender,
+    provenance: Option<Provenance>,
 ) -> StateResult<Response, V> {
     // The image also needs foreign layers that this repository links, and layers that an index lists, as build caches
     // do.
@@ -183,7 +121,7 @@ pub(super) fn put_manifest<V: ViewMut>(
         return Ok(Response::ImageRefused(ImageRefusal::OverQuota(Quota::Tags)));
     };
     // For a cache, one platform is enough.
-    if let Some(source) = sender.filter(|source| !source.is_cache())
+    if let Some(source) = sender.source.as_ref().filter(|source| !source.is_cache())
         && put.tags.iter().any(|name| is_own_tag(name, &put.digest))
     {
         let arriving = Arriving { digest: put.digest, entries: &put.children, source };
@@ -195,22 +133,13 @@ pub(super) fn put_manifest<V: ViewMut>(
     let created = stored.is_none();
     let record = match stored {
         Some(record) => {
-            note_sender(view, context, &put, sender)?;
+            note_sender(view, context, &put, sender.source.as_ref())?;
             add_new_blobs(view, &put, record)?
         }
         None => store(view, context, &put, provenance)?,
     };
     for name in &put.tags {
-        let (origin, source) = origin_of(name);
-        let tag = TagRecord {
-            digest: put.digest,
-            media_type: record.media_type.clone(),
-            size: record.size,
-            pushed_ms: context.now_ms,
-            updated_index: context.index,
-            origin: origin.filter(|_| context.entry_level >= format_level::IMAGE_ROLES),
-            source,
-        };
+        let tag = sender.tag_record(context, name, put.digest, &record);
         if let Some(former) = tag::point(view, &put.repository, name, &tag)? {
             last_use::record_lost_tag(view, context, &put.repository, &former)?;
         }

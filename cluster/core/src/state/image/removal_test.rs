@@ -3,9 +3,10 @@
 use super::super::tests::{at, digest, id, manifest, old_put, old_view, push, put_by, restart, view};
 use super::super::{gaps, role, tag_sources, trashed};
 use super::*;
+use crate::command::image::ImageIdentifier;
 use crate::command::image::{AssignToCache, ImageCommand, Provenance, PushRules, PutImage};
 use crate::command::node::{DiskState, NodeCommand, NodeInfo, UpdateNode};
-use crate::command::retired::{ImageIdentifier, RetiredCommand};
+use crate::command::retired::RetiredCommand;
 use crate::command::{Author, Command, PutManifest};
 use crate::format_level::{KEEPING, KEPT_RELEASES, NEXT, RECALLS, SEPARATE_ATTACHMENTS, SupportedLevels};
 use crate::record::{Expiry, Source};

@@ -3,18 +3,22 @@
 //! Records from before [`crate::format_level::KEEPING`] name no source. It follows from the author of the manifest,
 //! or of the tag's last move. Cached content among them belongs to the cache that covers it, so it must be assigned to
 //! that cache ([`AssignToCache`]) before another one can cover it.
+//!
+//! Those records tell only whether content is from upstream. Apply still writes that older form beside the source.
+//! Apart from the records, only this module knows it.
 
 use proto::digest::Digest;
 use proto::image_manifests::is_own_tag;
 use proto::import::AUTHOR_PREFIX;
 use proto::name::Tag;
 
-use super::lookup::{Image, image};
-use crate::command::Response;
-use crate::command::image::AssignToCache;
+use super::last_use::record_repeated_push;
+use super::lookup::{Image, image, put_state, state};
+use crate::command::image::{AssignToCache, PushRules};
+use crate::command::{PutManifest, Response};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
-use crate::record::{EventRecord, ManifestRecord, Source, TagOrigin, TagRecord};
+use crate::record::{EventRecord, ImageState, ManifestRecord, Source, TagOrigin, TagRecord, TrashRecord};
 use crate::state::page::all_rows;
 use crate::state::records::{ApplyContext, StateResult, decode, write};
 use crate::state::tag;
@@ -43,6 +47,28 @@ impl Image {
     /// Whether another source than the first has sent the manifest too. Caches do not count.
     pub fn has_other_source(&self) -> bool {
         self.state.has_other_source || (self.state.is_from_upstream && !self.state.is_evictable())
+    }
+
+    /// Lets an import take the place of a cache, which could fetch the image again.
+    pub(super) fn taken_from_cache(mut self, import: Option<Source>) -> Self {
+        if std::mem::take(&mut self.state.is_from_upstream) && import.is_some() {
+            (self.manifest.source, self.state.has_other_source) = (import, false);
+        }
+        self
+    }
+}
+
+/// Whether a cache has brought the manifest. Reads a single row.
+pub(super) fn is_cached<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<bool, V> {
+    Ok(state(view, id, digest)?.is_from_upstream)
+}
+
+/// [`ImageState::is_evictable`], as this entry judges it.
+pub(super) fn is_only_cached(context: ApplyContext, state: &ImageState) -> bool {
+    if context.entry_level >= format_level::IMAGE_ROLES {
+        state.is_evictable()
+    } else {
+        state.is_from_upstream
     }
 }
 
@@ -104,6 +130,139 @@ pub fn tag_sources<V: View>(
         sources.push((name, source));
     }
     Ok(sources)
+}
+
+/// Party that sends a manifest.
+pub(super) struct Sender {
+    pub(super) rules: PushRules,
+    /// `None` in entries before [`format_level::KEEPING`].
+    pub(super) source: Option<Source>,
+    /// The image in the trash that a restore brings back. It and its tags get their former sources.
+    pub(super) trashed: Option<TrashRecord>,
+}
+
+impl Sender {
+    /// Returns the tags that a cache may set: those that are free, and its own.
+    pub(super) fn movable_tags<V: View>(
+        &self,
+        view: &V,
+        context: ApplyContext,
+        put: &PutManifest,
+    ) -> StateResult<Vec<Tag>, V> {
+        let (id, mut movable) = (&put.repository, Vec::new());
+        for name in &put.tags {
+            let is_movable = match (tag::tag(view, id, name)?, &self.source) {
+                (None, _) => true,
+                (Some(record), Some(cache)) => cache.owns(&tag_source(view, id, name, &record)?),
+                (Some(TagRecord { origin: Some(origin), .. }), None)
+                    if context.entry_level >= format_level::IMAGE_ROLES =>
+                {
+                    origin == TagOrigin::Upstream
+                }
+                (Some(record), None) => is_cached(view, id, &record.digest)?,
+            };
+            movable.extend(is_movable.then(|| name.clone()));
+        }
+        Ok(movable)
+    }
+
+    /// Returns the record of a tag that this sender points to a manifest.
+    pub(super) fn tag_record(
+        &self,
+        context: ApplyContext,
+        name: &Tag,
+        digest: Digest,
+        manifest: &ManifestRecord,
+    ) -> TagRecord {
+        let source = match &self.trashed {
+            Some(trashed) => trashed.tag_sources.get(name).filter(|_| self.source.is_some()),
+            None => self.source.as_ref(),
+        };
+        let origin = match (&self.trashed, source) {
+            (_, Some(Source::Cache(_) | Source::Import(_))) => Some(TagOrigin::Upstream),
+            _ if self.rules == PushRules::Upstream => Some(TagOrigin::Upstream),
+            (Some(trashed), _) if trashed.upstream_tags.binary_search(name).is_ok() => {
+                Some(TagOrigin::Upstream)
+            }
+            (Some(trashed), _) if trashed.client_tags.binary_search(name).is_err() => None,
+            _ => Some(TagOrigin::Client),
+        };
+        TagRecord {
+            digest,
+            media_type: manifest.media_type.clone(),
+            size: manifest.size,
+            pushed_ms: context.now_ms,
+            updated_index: context.index,
+            origin: origin.filter(|_| context.entry_level >= format_level::IMAGE_ROLES),
+            source: source.cloned(),
+        }
+    }
+
+    /// Notes in the state of an image that this sender has stored it, for the first time if it is `created`.
+    pub(super) fn mark_image<V: ViewMut>(
+        &self,
+        view: &mut V,
+        context: ApplyContext,
+        id: &RepositoryId,
+        digest: &Digest,
+        created: bool,
+    ) -> StateResult<(), V> {
+        let trashed = self.trashed.as_ref();
+        // A cache also stores an image again when no client pulls it.
+        if (self.rules != PushRules::Upstream && !created)
+            || trashed.is_some_and(|trashed| trashed.was_pushed_again)
+        {
+            record_repeated_push(view, context, id, digest)?;
+        }
+        let is_from_upstream = match self.rules {
+            PushRules::Upstream => created.then_some(true),
+            PushRules::Trash => trashed.is_some_and(|trashed| trashed.is_from_upstream).then_some(true),
+            PushRules::Oci | PushRules::Ecr => {
+                (context.entry_level < format_level::IMAGE_ROLES && !created).then_some(false)
+            }
+        };
+        let had_other_source = trashed.is_some_and(|trashed| trashed.has_other_source);
+        if (is_from_upstream.is_some() || had_other_source)
+            && let Some(stored) = image(view, id, digest)?
+        {
+            let state = ImageState {
+                is_from_upstream: is_from_upstream.unwrap_or(stored.state.is_from_upstream),
+                has_other_source: had_other_source || stored.state.has_other_source,
+                ..stored.state
+            };
+            if state != stored.state {
+                put_state(view, context, id, digest, &stored.manifest, state);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Copies the sources of an image and of its tags into its record for the trash.
+pub(super) fn keep_sources<V: View>(
+    view: &V,
+    context: ApplyContext,
+    id: &RepositoryId,
+    digest: &Digest,
+    image: &Image,
+    record: &mut TrashRecord,
+) -> StateResult<(), V> {
+    if context.entry_level >= format_level::IMAGE_ROLES {
+        record.is_from_upstream = image.state.is_from_upstream;
+        record.was_pushed_again = image.state.is_from_upstream && !image.state.is_evictable();
+        for name in &record.tags {
+            match tag::tag(view, id, name)?.and_then(|tag| tag.origin) {
+                Some(TagOrigin::Client) => record.client_tags.push(name.clone()),
+                Some(TagOrigin::Upstream) => record.upstream_tags.push(name.clone()),
+                None => {}
+            }
+        }
+    }
+    if context.entry_level >= format_level::KEEPING {
+        (record.source, record.has_other_source) = (Some(image.source()), image.state.has_other_source);
+        record.tag_sources = tag_sources(view, id, digest)?.into_iter().collect();
+    }
+    Ok(())
 }
 
 pub(in crate::state) fn assign_to_cache<V: ViewMut>(

@@ -16,13 +16,11 @@ use super::super::page::{Page, page};
 use super::super::records::{ApplyContext, StateError, StateResult, read, write};
 use super::super::{blob, link, manifest, quota};
 use super::lookup::Image;
-use super::source::tag_sources;
+use super::source::keep_sources;
 use crate::command::Response;
 use crate::format_level;
 use crate::key::{self, RepositoryId};
-use crate::record::TagOrigin;
 use crate::record::TrashRecord;
-use crate::state::tag;
 use crate::view::{View, ViewMut};
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
@@ -57,22 +55,9 @@ pub(in crate::state) fn trash_record<V: View>(
         until_ms,
         ..TrashRecord::default()
     };
-    if context.entry_level >= format_level::IMAGE_ROLES {
-        (record.is_from_upstream, record.was_part) = (state.is_from_upstream, state.was_part);
-        record.was_pushed_again = state.is_from_upstream && !state.is_evictable();
-        for name in &record.tags {
-            match tag::tag(view, id, name)?.and_then(|tag| tag.origin) {
-                Some(TagOrigin::Client) => record.client_tags.push(name.clone()),
-                Some(TagOrigin::Upstream) => record.upstream_tags.push(name.clone()),
-                None => {}
-            }
-        }
-    }
-    if context.entry_level >= format_level::KEEPING {
-        (record.source, record.has_other_source) = (Some(image.source()), state.has_other_source);
-        record.first_pushed_ms = Some(manifest.age_ms());
-        record.tag_sources = tag_sources(view, id, digest)?.into_iter().collect();
-    }
+    record.was_part = state.was_part && context.entry_level >= format_level::IMAGE_ROLES;
+    record.first_pushed_ms = (context.entry_level >= format_level::KEEPING).then(|| manifest.age_ms());
+    keep_sources(view, context, id, digest, image, &mut record)?;
     Ok(Some((record, content)))
 }
 

@@ -143,11 +143,7 @@ pub fn trashed_whole<V: View>(
     let mut attached: BTreeMap<String, Vec<Digest>> = BTreeMap::new();
     let Some(TrashRecord { deleted_ms, .. }) = trashed(view, id, digest)? else { return Ok(Ok(Vec::new())) };
     for (referrer, record) in trash(view, id, None, usize::MAX)?.items {
-        let is_withdrawn = match record.source {
-            Some(_) => record.removed_with.is_empty(),
-            None => record.deleted_ms < deleted_ms,
-        };
-        if is_withdrawn {
+        if record.is_withdrawn(deleted_ms) {
             continue;
         }
         if let Some(subject) = record.subject {

@@ -60,7 +60,7 @@ impl FallbackTags {
             let mut old =
                 StoredManifest::read(reader, to, &current.digest)?.ok_or(RegistryError::Unexpected)?;
             // A list from before tags had sources may have been joined with signatures of the target.
-            let is_own = current.source.is_some() && current.source.as_ref() == replaces;
+            let is_own = replaces.is_some_and(|source| current.names_source(source));
             match if is_own { TagChange::Move } else { compare(&old.content, &stored.content) } {
                 TagChange::Move => {
                     tags.movable.push(tag.clone());
