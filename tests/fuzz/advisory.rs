@@ -13,5 +13,6 @@ fuzz_target!(|bytes: &[u8]| {
     let (file, policy) = (|| std::io::Cursor::new(bytes), ShrinkPolicy::Refuse);
     let _ = (import.replace_kev(file(), policy), import.replace_epss(file(), policy));
     let _ = import.add_nvd(NvdFile::Modified, file(), policy);
-    let _ = import.plan_update("PyPI", ListPart { bytes, is_whole: bytes.len() % 2 == 0, growth: None });
+    let _ =
+        import.plan_update("PyPI", ListPart { bytes, is_whole: bytes.len().is_multiple_of(2), growth: None });
 });

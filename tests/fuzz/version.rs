@@ -29,7 +29,8 @@ fuzz_target!(|bytes: &[u8]| {
     assert_eq!(compare(a, a), Some(Ordering::Equal), "{order:?} {a:?}");
     assert_eq!(compare(b, a), Some(ab.reverse()), "{order:?} {a:?} {b:?}");
     if ab != Ordering::Greater && bc != Ordering::Greater {
-        let expected = if (ab, bc) == (Ordering::Equal, Ordering::Equal) { Ordering::Equal } else { Ordering::Less };
+        let expected =
+            if (ab, bc) == (Ordering::Equal, Ordering::Equal) { Ordering::Equal } else { Ordering::Less };
         assert_eq!(ac, expected, "{order:?} {a:?} {b:?} {c:?}");
     }
 });
