@@ -30,7 +30,7 @@ express = Layer(npm, ("express@4.18.2", "lodash@4.17.21", "mongoose@7.4.0"))
 spring = Layer(java, ("org.springframework.boot:spring-boot-starter-web:2.7.14", "org.postgresql:postgresql:42.6.0"))
 log4j = Layer(java, ("org.apache.logging.log4j:log4j-core:2.14.1", "org.bouncycastle:bcprov-jdk15on:1.70"))
 gems = Layer(unpacked, ("ruby-rack", "ruby-sinatra", "ruby-nokogiri", "ruby-mustermann", "ruby-tilt", "ruby-i18n"))
-crane = Layer(programs, ("crane",))
+regctl = Layer(programs, ("regctl",))
 
 IMAGES: dict[str, list[Layer]] = {
     # Systems of Debian, with the packages of other languages that it distributes.
@@ -67,7 +67,7 @@ IMAGES: dict[str, list[Layer]] = {
     "alpine-3.20": [alpine],
     "alpine-edge": [Layer(archive, (f"{DATA}/alpine-edge-20240923.tar.gz",))],
     "alpine-node": [alpine, express],
-    "alpine-go": [alpine, crane],
+    "alpine-go": [alpine, regctl],
     "almalinux-8": [almalinux],
     "almalinux-java": [almalinux, log4j],
     "rocky-8": libuuid("rocky", "8.9", "var/lib/rpm/Packages"),
@@ -97,7 +97,7 @@ IMAGES: dict[str, list[Layer]] = {
                                      "org.hibernate:hibernate-core:5.6.15.Final",
                                      "org.apache.cxf:cxf-rt-frontend-jaxws:3.5.6"))],
     # Programs and other languages
-    "go-crane": [crane],
+    "go-regctl": [regctl],
     "go-helm": [Layer(programs, ("helm",))],
     "go-many": [debian13, Layer(programs, ("oras", "regctl", "docker-credential-ecr-login"))],
     "rust-with-list": [Layer(python, ("uv==0.13.15",))],
@@ -105,5 +105,5 @@ IMAGES: dict[str, list[Layer]] = {
     "ruby-gems": [gems],
     "ruby-gems-on-debian": [debian12, gems],
     "php-composer": [Layer(unpacked, ("icinga-php-library", "icinga-php-thirdparty"))],
-    "all": [debian12, flask, express, spring, crane],
+    "all": [debian12, flask, express, spring, regctl],
 }

@@ -40,7 +40,7 @@ fn attached(sandbox: &Sandbox, name: &str) -> Vec<(String, String)> {
     let found = sandbox.run("oras", &["discover", "--plain-http", "--format", "json", name]);
     let found: Value = serde_json::from_str(&found).expect("JSON");
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let referrers = found["referrers"].as_array().cloned().unwrap_or_default();
+    let referrers = found["manifests"].as_array().cloned().unwrap_or_default();
     referrers.iter().map(|referrer| (text(&referrer["artifactType"]), text(&referrer["digest"]))).collect()
 }
 

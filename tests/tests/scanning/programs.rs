@@ -41,7 +41,8 @@ fn a_program_alone_is_an_image() {
 /// Compares with the output of `go version -m` for clients of `tests/install`.
 #[test]
 fn all_modules_that_go_tells_of_are_found() {
-    for name in ["crane", "oras", "regctl", "helm"] {
+    // Not crane: `go version` refuses the section headers of conda-forge's build.
+    for name in ["docker-credential-ecr-login", "oras", "regctl", "helm"] {
         let path = program_path(name);
         let told =
             run_command(Command::new("go").args(["version", "-m"]).arg(&path), b"", Duration::from_secs(60));

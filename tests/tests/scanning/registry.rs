@@ -344,8 +344,8 @@ fn other_tools_find_what_is_in_an_image_beside_it() {
     let name = format!("{}:v1", node.sandbox.image_name(REPOSITORY));
     let found = node.sandbox.run("oras", &["discover", "--plain-http", "--format", "json", &name]);
     let found: Value = serde_json::from_str(&found).expect("JSON");
-    assert_eq!(found["referrers"].as_array().map(Vec::len), Some(1), "{found}");
-    let referrer = &found["referrers"][0];
+    assert_eq!(found["manifests"].as_array().map(Vec::len), Some(1), "{found}");
+    let referrer = &found["manifests"][0];
     assert_eq!(referrer["artifactType"], "application/spdx+json");
     assert_eq!(referrer["digest"], attached["digest"]);
 
