@@ -61,7 +61,7 @@ pub fn parse<A: CommandFactory + FromArgMatches>(build: &str) -> Result<A, ExitC
 /// Lists the commands of `shoal` in groups, and adds the examples and the other spellings.
 pub fn with_help(program: clap::Command) -> clap::Command {
     let mut program = with_spellings(program);
-    add_examples(&mut program, "shoal");
+    add_examples(&mut program, "shoal", &Vec::from_iter(EXAMPLES.lines()));
     let mut text = String::new();
     for (title, names) in GROUPS {
         text += &format!("{title}:\n");
@@ -77,8 +77,8 @@ pub fn with_help(program: clap::Command) -> clap::Command {
     ))
 }
 
-/// Adds to each command below `path` the examples that begin with its name.
-fn add_examples(command: &mut clap::Command, path: &str) {
+/// Adds to each command below `path` those of `examples` that begin with its name.
+fn add_examples(command: &mut clap::Command, path: &str, examples: &[&str]) {
     for subcommand in command.get_subcommands_mut() {
         let path = format!("{path} {}", subcommand.get_name());
         let is_of_command = |line: &&str| {
@@ -91,14 +91,14 @@ fn add_examples(command: &mut clap::Command, path: &str) {
                 line[path.len()..].split(' ').nth(1).filter(|_| subcommand.is_subcommand_required_set());
             next.is_none_or(|name| subcommand.find_subcommand(name).is_some())
         };
-        let examples: Vec<&str> = EXAMPLES.lines().filter(is_of_command).filter(exists).collect();
+        let examples: Vec<&str> = examples.iter().copied().filter(is_of_command).filter(exists).collect();
         let text = match examples[..] {
             [] => continue,
             [example] if !subcommand.has_subcommands() => format!("{EXAMPLE}{example}"),
             _ => format!("Examples:\n  {}", examples.join("\n  ")),
         };
         *subcommand = std::mem::take(subcommand).after_help(text);
-        add_examples(subcommand, &path);
+        add_examples(subcommand, &path, &examples);
     }
 }
 
