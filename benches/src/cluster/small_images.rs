@@ -24,6 +24,8 @@ use crate::workload::{Operation, fresh_base};
 
 pub(super) const CLIENTS: usize = 16;
 const LAYER_BYTES: u64 = 10 << 10;
+/// The build of zot that `tests/install --bench` makes. The one for the tests is slower.
+const ZOT: &str = "zot-inlined";
 
 /// Result of one timed run.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +58,7 @@ impl Cost {
 pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     let cluster = Cluster::on_loopback(bench, &bench.disk.join("images"), 3).await?;
     let (mut rows, duration) = (Vec::new(), Duration::from_secs(bench.scale.seconds));
-    for (name, program, wanted) in [("distribution", REGISTRY, 2.8), ("zot", "zot", 1.0)] {
+    for (name, program, wanted) in [("distribution", REGISTRY, 2.8), ("zot", ZOT, 1.0)] {
         let (dir, place) = (bench.disk.join(name), NodePlacement::local(0));
         let server = match program {
             _ if !is_installed(program) => None,
@@ -139,7 +141,7 @@ async fn start_zot(dir: &Path, place: NodePlacement) -> anyhow::Result<(Process,
     });
     std::fs::write(&config, settings.to_string())?;
     let arguments = vec!["serve".to_owned(), config.display().to_string()];
-    let server = Process::start(Path::new("zot"), arguments, dir.join("log"))?;
+    let server = Process::start(Path::new(ZOT), arguments, dir.join("log"))?;
     let client = Client { place, url: format!("http://127.0.0.1:{port}") };
     wait_for_reply(&client, "/v2/").await?;
     Ok((server, client))
