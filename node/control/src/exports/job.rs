@@ -15,16 +15,16 @@ use futures::stream::FuturesUnordered;
 use proto::admin::event::EventInfo;
 use proto::admin::integration::DeadLetter;
 use proto::identity::RegistryId;
-use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
-use store::tagged_images::{TaggedImage, images};
-use store::{RegistryError, Store};
+use store::Store;
+use store::tagged_images::TaggedImage;
 use upstream::Upstreams;
 
 use super::exporter::{ExportError, Exporter};
 use crate::dead_letter::{DeadLetters, Retry};
 use crate::events::payload::{EventDetail, from_event_info, to_event_info};
+use crate::integrations::selection::selected_images;
 use crate::job_run::error::JobError;
 use crate::job_run::events::PendingEvents;
 use crate::job_run::progress::{JobProgress, JobResult};
@@ -213,15 +213,4 @@ impl ExportRun<'_> {
             .await?;
         Ok(Some(reason))
     }
-}
-
-/// Returns the images in the repositories that the filter of an integration selects.
-pub(crate) async fn selected_images(
-    store: &Store,
-    registry_id: &RegistryId,
-    filter: &ImageFilter,
-) -> Result<Vec<TaggedImage>, JobError> {
-    let (reader, registry_id, filter) = (store.metadata().read().await?, registry_id.clone(), filter.clone());
-    let list = move || images(&reader, &registry_id, |name| filter.matches_repository(name));
-    Ok(tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)??)
 }

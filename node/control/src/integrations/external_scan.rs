@@ -19,9 +19,9 @@ use runtime::telemetry::log::error_chain;
 use store::stored_manifest::stored_manifest;
 use store::tagged_images::TaggedImage;
 
-use super::export::selected_images;
 use super::scanner;
 use super::scanner::{Adapter, AdapterError};
+use super::selection::selected_images;
 use crate::dead_letter::{DeadLetters, image_of};
 use crate::events::payload::{EventDetail, to_event_info};
 use crate::job_run::error::JobError;

@@ -7,6 +7,7 @@ mod manager;
 mod names;
 pub(crate) mod receiver;
 pub(crate) mod scanner;
+pub(crate) mod selection;
 mod settings;
 pub(crate) mod signer;
 pub(crate) mod signing;
