@@ -285,8 +285,8 @@ fn a_repository_is_moved_and_bundled_with_the_ages_of_its_images() {
     let said = refused(&here, &["image", "move", "team/app", "other/app"]);
     assert!(said.contains("other/app:latest is another image"), "{said}");
     root.push_image("oss/embargo", "v1");
-    let deny = json!({"Statement": {"Effect": "Deny", "Principal": "*", "Action": "ecr:ListImages"}});
-    let policy = json!({"repositoryName": "oss/embargo", "policyText": deny.to_string()});
+    let deny = r#"{"Statement": {"Effect": "\u0044eny", "Principal": "*", "Action": "ecr:ListImages"}}"#;
+    let policy = json!({"repositoryName": "oss/embargo", "policyText": deny});
     SigningClient::new(&access_key(&here))
         .call(here.host(), "SetRepositoryPolicy", &policy)
         .assert_status(200);

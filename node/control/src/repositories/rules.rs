@@ -15,6 +15,7 @@ use proto::gate::words::conditions;
 use proto::gate::{Exception, GateMode};
 use proto::immutable_tags::describe_tags;
 use proto::lifecycle::words::describe_document;
+use proto::policy::{Effect, Policy, PolicyKind};
 use proto::scanning::Frequency;
 use proto::settings::{DocumentId, TagMutability, specificity};
 
@@ -171,7 +172,8 @@ impl RuleReader<'_> {
         )?;
         let more = "may allow or deny more: see `shoal who-can`";
         if let Some(own) = state::repository::document(&self.reader, self.id, RepositoryDocument::Policy)? {
-            let text = if own.text.contains("\"Deny\"") {
+            let policy = Policy::parse_stored(own.text.as_bytes(), PolicyKind::of_repository(registry));
+            let text = if policy.statements.iter().any(|statement| statement.effect == Effect::Deny) {
                 DENYING_POLICY.to_owned()
             } else {
                 format!("its policy {more}")
