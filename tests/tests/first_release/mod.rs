@@ -1,22 +1,11 @@
-//! Tests that this release opens all data of the first release and of format level 9: a data directory, a backup and a
-//! bundle of each. Of level 14 it opens a data directory with every shape of an image, of level 15 one
-//! with a linked user and a lead's robot, and of level 16 one with settings and their jobs.
+//! Tests that this release opens the data of each earlier one: the first release, and the format levels 9, 14, 18 and 26.
 //!
 //! `tests/fixtures/make` stored the data with these releases, and recorded their responses. Later releases may add
 //! members to these responses, but must not change or drop any.
 
 mod level_14;
-mod level_15;
-mod level_16;
-mod level_17;
 mod level_18;
-mod level_19;
-mod level_20;
-mod level_21;
-mod level_22;
-mod level_23;
-mod level_24;
-mod level_25;
+mod level_26;
 mod level_9;
 
 use std::fs;
@@ -41,17 +30,8 @@ use tests::{Server, ServerOptions};
 const FIRST_RELEASE: &str = "first-release";
 const LEVEL_9: &str = "level-9";
 const LEVEL_14: &str = "level-14";
-const LEVEL_15: &str = "level-15";
-const LEVEL_16: &str = "level-16";
-const LEVEL_17: &str = "level-17";
 const LEVEL_18: &str = "level-18";
-const LEVEL_19: &str = "level-19";
-const LEVEL_20: &str = "level-20";
-const LEVEL_21: &str = "level-21";
-const LEVEL_22: &str = "level-22";
-const LEVEL_23: &str = "level-23";
-const LEVEL_24: &str = "level-24";
-const LEVEL_25: &str = "level-25";
+const LEVEL_26: &str = "level-26";
 
 fn read(fixture: &str, file: &str) -> Vec<u8> {
     fs::read(workspace().join("tests/fixtures").join(fixture).join(file)).expect("a file of the fixture")
@@ -77,15 +57,19 @@ fn unpack(fixture: &str, name: &str) -> TempDir {
 
 /// Starts a node of this release, with an existing data directory or a new one.
 fn start(data: Option<PathBuf>, arguments: &[&str]) -> Server {
+    Server::start(options("first", data, arguments))
+}
+
+fn options(name: &str, data: Option<PathBuf>, arguments: &[&str]) -> ServerOptions {
     // The recorded responses contain this URL instead of a port, and this name instead of the machine's.
-    let arguments = [&["--public-url", "https://registry.example", "--name", "first"], arguments].concat();
-    Server::start(ServerOptions {
+    let arguments = [&["--public-url", "https://registry.example", "--name", name], arguments].concat();
+    ServerOptions {
         arguments: arguments.into_iter().map(str::to_owned).collect(),
         // All fixtures have the same one.
         password: text(&expected(FIRST_RELEASE)["logins"]["root"]["password"]).to_owned(),
         data,
         ..ServerOptions::default()
-    })
+    }
 }
 
 /// Runs a `shoal` command that must succeed.
