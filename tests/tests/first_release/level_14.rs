@@ -1,31 +1,27 @@
 //! Tests the data of format level 14: every shape of an image, and settings without the markers of level 15.
 
-use std::fs;
-
 use serde_json::Value;
 use tempfile::TempDir;
-use tests::advice::{run_advice, wait_for_problem, wait_for_solution};
-use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
+use tests::Server;
 use tests::content::sha256;
-use tests::{Server, wait_until};
 
 use crate::first_release::{LEVEL_14, assert_same_responses, expected, run, start, text, unpack};
 
-/// Starts a node with the data, and waits until it can write markers. Without `--outgoing-networks` it cannot reach
-/// the port of the former upstream.
+/// Without `--outgoing-networks`, the node cannot reach the port of the former upstream.
 fn open(directory: &TempDir) -> Server {
-    let server = start(Some(directory.path().join("data")), &[]);
-    wait_until("a level after 14", CLUSTER_TIMEOUT, || {
-        server.root().try_status().is_ok_and(|status| status["level"].as_u64() > Some(14))
-    });
-    server
+    start(Some(directory.path().join("data")), &[])
 }
 
-/// Runs a `shoal` command, and returns its result.
-fn result_of(server: &Server, arguments: &[&str]) -> Value {
-    let output = run_shoal(server, &[arguments, &["-o", "json"]].concat());
-    serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{arguments:?}: {}", String::from_utf8_lossy(&output.stderr)))
+/// Whether a stored setting now decides otherwise about a recorded request. The tests below cover these.
+pub(super) fn has_changed(recorded: &Value) -> bool {
+    let request = text(&recorded["request"]);
+    request.contains("/kept/own-digest/") || passed_as_unsigned_json(recorded)
+}
+
+fn passed_as_unsigned_json(recorded: &Value) -> bool {
+    text(&recorded["request"]).contains("/gated/unsigned/artifacts/")
+        && recorded["login"] == "reader"
+        && recorded["status"] == 200
 }
 
 #[test]
@@ -39,43 +35,26 @@ fn every_shape_is_served_and_refused_as_before() {
 }
 
 #[test]
-fn a_stored_policy_spares_images_tagged_with_their_digest_until_it_is_set_again() {
+fn a_stored_policy_moves_images_tagged_with_their_digest_to_the_trash() {
     let directory = unpack(LEVEL_14, "data");
     let server = open(&directory);
-    let repository = "kept/own-digest";
-    let job = format!("lifecycle/000000000000/local/{repository}");
-    assert_eq!(result_of(&server, &["lifecycle", "preview", repository])["expire"], 0);
-    run(&server, &["job", "run", &job, "--wait"]);
-    assert_eq!(server.root().tags(repository).len(), 3);
-
-    run(&server, &["lifecycle", "set", repository, "--keep-last", "1", "--yes"]);
-    run(&server, &["lifecycle", "run", repository, "--yes"]);
-    let expected = expected(LEVEL_14);
-    let newest = text(&expected["own_digest_tags"][2]);
+    let (repository, expected) = ("kept/own-digest", expected(LEVEL_14));
+    let [oldest, _, newest] = [0, 1, 2].map(|place| text(&expected["own_digest_tags"][place]));
+    run(&server, &["job", "run", &format!("lifecycle/000000000000/local/{repository}"), "--wait"]);
     assert_eq!(server.root().tags(repository), [newest]);
+    run(&server, &["image", "undo", &format!("{repository}:{oldest}")]);
+    assert!(server.root().has_manifest(repository, oldest));
 }
 
 #[test]
-fn a_stored_gate_passes_unsigned_json_until_it_is_set_again() {
+fn a_stored_gate_refuses_unsigned_json() {
     let directory = unpack(LEVEL_14, "data");
     let server = open(&directory);
-    let assert_blob = |repository: &str, content: &str, status: u16| {
-        let target = format!("/v2/gated/{repository}/blobs/{}", sha256(content.as_bytes()));
+    let settings = sha256(br#"{"replicas": 3}"#);
+    for (repository, status) in [("signed", 200), ("unsigned", 403)] {
+        let target = format!("/v2/gated/{repository}/artifacts/blobs/{settings}");
         server.root().get(target).send_until_available().assert_status(status);
-    };
-    let (settings, sbom) = (r#"{"replicas": 3}"#, r#"{"spdxVersion": "SPDX-2.3"}"#);
-    let found = wait_for_problem(&server, "gate-passes-unsigned-json").to_string();
-    assert!(found.contains("gated/*"), "the gate is not named: {found}");
-    assert_blob("unsigned/artifacts", settings, 200);
-
-    assert!(run_advice(&server, "gate-passes-unsigned-json", &[]).contains("gated/*"));
-    let key = directory.path().join("release.pub");
-    fs::write(&key, text(&expected(LEVEL_14)["key"])).expect("a file");
-    run(&server, &["gate", "set", "gated/*", "--key", &key.display().to_string()]);
-    wait_for_solution(&server, "gate-passes-unsigned-json");
-    assert_blob("unsigned/artifacts", settings, 403);
-    assert_blob("signed/artifacts", settings, 200);
-    assert_blob("unsigned/attached", sbom, 200);
+    }
 }
 
 #[test]

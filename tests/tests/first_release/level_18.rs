@@ -1,8 +1,5 @@
 //! Tests the data of format level 18, whose records name no sources.
 
-use tests::cluster::CLUSTER_TIMEOUT;
-use tests::wait_until;
-
 use crate::first_release::{LEVEL_18, assert_same_responses, run, start, unpack};
 
 #[test]
@@ -10,7 +7,7 @@ fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
     let directory = unpack(LEVEL_18, "data");
     let server = start(Some(directory.path().join("data")), &[]);
     assert_same_responses(LEVEL_18, &server, "responses");
-    wait_until("the new level", CLUSTER_TIMEOUT, || server.status()["level"].as_u64() > Some(18));
+    assert_eq!(server.status()["level"], cluster_core::format_level::NEXT);
     let show = |image: &str| server.root().get(format!("/api/v1/images/show?image={image}")).send().json();
     let sources = ["team/app:v1", "cache/base:latest", "cache/base:pushed", "mirror/base:latest"];
     assert_eq!(sources.map(|image| show(image)["source"].clone()), ["push", "cache", "push", "import"]);

@@ -117,7 +117,7 @@ fn nodes_that_were_killed_under_load_have_every_acknowledged_write_and_go_on() {
     let before = nodes[1].metric("shoal_raft_last_log_index");
     nodes[1].restart();
     nodes.iter().for_each(|node| node.wait_until_verified_after(before));
-    assert_eq!(nodes[0].status()["level"], cluster_core::format_level::NEWEST);
+    assert_eq!(nodes[0].status()["level"], cluster_core::format_level::NEXT);
     assert_images_keep_their_rules(&nodes[0]);
     assert_only_a_later_copy_moves_a_tag(&nodes[0]);
     assert_logins_can_be_changed(&nodes[1]);

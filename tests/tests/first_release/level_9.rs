@@ -1,6 +1,5 @@
 //! Tests the data of format level 9.
 
-use tests::advice::follow_advice;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, free_port, run_shoal};
 use tests::file_search::{is_in_files, password_hashes};
 use tests::http::Client;
@@ -44,15 +43,21 @@ fn stored_lifecycle_policies_delete_what_they_did_before() {
 }
 
 #[test]
-fn a_stored_gate_passes_unrated_findings_until_its_operator_decides() {
+fn a_stored_gate_counts_unrated_findings_as_high() {
     let directory = unpack(LEVEL_9, "data");
     let server = start(Some(directory.path().join("data")), &[]);
-    let get = |path: &str| server.root().get(format!("/api/v1/{path}")).send_until_available();
-    let before = get("gates").json()["gates"][0].clone();
-    assert_eq!(before["unrated"], "UNDEFINED");
-    follow_advice(&server, "gate-passes-unrated");
-    let after = get("gates").json()["gates"][0].clone();
-    assert_eq!((&after["unrated"], &after["gate"]), (&"HIGH".into(), &before["gate"]));
+    let gates = server.root().get("/api/v1/gates").send_until_available().json();
+    assert_eq!(gates["gates"][0]["unrated"], "HIGH");
+}
+
+#[test]
+fn a_grant_in_the_policy_of_the_registry_can_be_revoked() {
+    let directory = unpack(LEVEL_9, "data");
+    let server = start(Some(directory.path().join("data")), &[]);
+    let other = Client::basic(server.host(), "111111111111/root", "password of payments");
+    other.get("/v2/new/app/tags/list").send_until_available().assert_status(200);
+    run(&server, &["revoke", "111111111111", "pull", "new/*"]);
+    other.get("/v2/new/app/tags/list").send().assert_status(403);
 }
 
 #[test]

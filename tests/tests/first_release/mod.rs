@@ -82,8 +82,10 @@ fn run(server: &Server, arguments: &[&str]) {
 fn assert_same_responses(fixture: &str, server: &Server, list: &str) {
     let expected = expected(fixture);
     let now_ms = UNIX_EPOCH.elapsed().expect("a time after 1970").as_millis();
-    let is_kept =
-        |recorded: &&Value| recorded["until_ms"].as_u64().is_none_or(|until| now_ms < u128::from(until));
+    let is_kept = |recorded: &&Value| {
+        recorded["until_ms"].as_u64().is_none_or(|until| now_ms < u128::from(until))
+            && !(fixture == LEVEL_14 && level_14::has_changed(recorded))
+    };
     let mut remaining: Vec<&Value> =
         expected[list].as_array().expect("requests").iter().filter(is_kept).collect();
     // After a restoration, images are listed in another order until the node has indexed them.
