@@ -35,7 +35,6 @@ pub(crate) fn run_scripts(scripts: &str, nodes: &[&Server], repository: &str) {
 /// `facts` has the folder of the `scripts`, the `urls` at which each runs, and all else that they need to know.
 pub(crate) fn run_in_browser(mut facts: Value) {
     facts["chromium"] = json!(program_path("chromium"));
-    facts["screenshots"] = json!(workspace().join("target/console"));
     let mut node_js = Command::new("node");
     node_js.arg(folder().join("run.js")).env("NODE_PATH", built_clients().with_file_name("node_modules"));
     let result = run_command(&mut node_js, facts.to_string().as_bytes(), TIMEOUT);

@@ -16,8 +16,6 @@ async function runScript(browser, facts, file) {
   const context = await browser.newContext({ baseURL: facts.url, viewport, ignoreHTTPSErrors: facts.visitsProviders });
   // Keycloak loads its code at the first request for each page.
   context.setDefaultTimeout(facts.visitsProviders ? 9 * TIMEOUT_MS : TIMEOUT_MS);
-  // The Content-Security-Policy blocks script tags.
-  await context.addInitScript({ path: require.resolve("axe-core/axe.min.js") });
   const page = await context.newPage();
   const problems = [];
   // Chromium logs each response with an error code, such as that of a wrong password.
