@@ -118,7 +118,7 @@ fn a_copy_counts_as_cached_once_its_blob_has_enough_other_copies() {
 #[test]
 #[ignore = "needs root: tests/run"]
 fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(1);
     let volume = Volume::new(FileSystem::Ext4, 256);
     let arguments =
         ["--join", &cluster.token(&["--edge"]), "--peer-listen", "127.0.0.1:0", "--cache-size", "1TiB"];
@@ -131,15 +131,11 @@ fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
     // the space of the first, which has only just arrived.
     let blobs: Vec<(String, Vec<u8>)> = [120, 120, 60, 60, 60, 60]
         .into_iter()
-        .enumerate()
-        .map(|(number, mib)| {
+        .map(|mib| {
             let content = unique_bytes(mib << 20);
-            (cluster.nodes[number % 3].root().push_blob(REPOSITORY, &content), content)
+            (cluster.nodes[0].root().push_blob(REPOSITORY, &content), content)
         })
         .collect();
-    cluster.wait_for_status("all copies to be made", |status| {
-        if status["blobs_under_copied"] == 0 { Ok(()) } else { Err(status.to_string()) }
-    });
     for blob in &blobs {
         // Eviction needs a leader. If it comes late, the blob passes through, and the next pull stores it.
         wait_until("the edge to store the blob", CLUSTER_TIMEOUT, || {

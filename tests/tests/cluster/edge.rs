@@ -240,38 +240,53 @@ fn who_names_an_index_is_answered_from_no_older_state() {
     }
 }
 
+/// Moves the tag to a manifest of about `size` bytes with this number.
+fn put_newest(writer: &Client, image: &Image, number: usize, size: usize) {
+    let manifest = image.padded_manifest(number, size);
+    wait_until("the manifest to be accepted", CLUSTER_TIMEOUT, || {
+        writer.put_manifest("team/behind", "newest", media_type::IMAGE, &manifest).status == 201
+    });
+}
+
+fn wait_for_newest(edge: &Server, image: &Image, number: usize) {
+    let number = number.to_string();
+    wait_until("the edge to return the newest manifest", CLUSTER_TIMEOUT, || {
+        tag(edge, image, "newest").json()["annotations"]["number"] == number
+    });
+}
+
 #[test]
-fn an_edge_follows_whichever_node_is_there_and_catches_up_from_far_behind() {
-    /// Moves the tag to a manifest of about `size` bytes with this number.
-    fn put(writer: &Client, image: &Image, number: usize, size: usize) {
-        let manifest = image.padded_manifest(number, size);
-        wait_until("the manifest to be accepted", CLUSTER_TIMEOUT, || {
-            writer.put_manifest("team/behind", "newest", media_type::IMAGE, &manifest).status == 201
-        });
-    }
+fn an_edge_follows_whichever_node_is_there() {
     let mut cluster = Cluster::start(3);
-    let mut edge = cluster.join_edge(&[]);
+    let edge = cluster.join_edge(&[]);
     let image = cluster.nodes[0].root().push_image("team/behind", "v1");
-    let newest = |edge: &Server| {
-        let manifest = tag(edge, &image, "newest").json();
-        manifest["annotations"]["number"].as_str().and_then(|number| number.parse().ok())
-    };
     for node in 0..3 {
         // The edge may be following the node that is killed here.
         cluster.nodes[node].kill();
-        put(&cluster.nodes[(node + 1) % 3].root(), &image, node, 100);
-        wait_until("the edge to return the new manifest", CLUSTER_TIMEOUT, || newest(&edge) == Some(node));
+        put_newest(&cluster.nodes[(node + 1) % 3].root(), &image, node, 100);
+        wait_for_newest(&edge, &image, node);
         cluster.nodes[node].restart();
     }
+}
+
+#[test]
+fn an_edge_catches_up_from_far_behind() {
+    let mut cluster = Cluster::start(1);
+    let mut edge = cluster.join_edge(&[]);
+    let image = cluster.nodes[0].root().push_image("team/behind", "v1");
+    put_newest(&cluster.nodes[0].root(), &image, 0, 100);
+    wait_for_newest(&edge, &image, 0);
+    let earlier = edge.log().matches("installing a snapshot").count();
     edge.kill();
     // The cluster keeps at most this many bytes of its log.
     const MAX_LOG_BYTES: u64 = 64 << 20;
-    (0..26).for_each(|number| put(&cluster.nodes[0].root(), &image, number, 3 << 20));
+    (0..26).for_each(|number| put_newest(&cluster.nodes[0].root(), &image, number, 3 << 20));
     let is_cut = |node| metric(node, "shoal_metadata_log_bytes").is_some_and(|bytes| bytes < MAX_LOG_BYTES);
-    wait_until("all nodes to discard old log entries", CLUSTER_TIMEOUT, || cluster.nodes.iter().all(is_cut));
+    wait_until("the node to discard old log entries", CLUSTER_TIMEOUT, || is_cut(&cluster.nodes[0]));
     edge.restart();
-    wait_until("the edge to return the newest manifest", CLUSTER_TIMEOUT, || newest(&edge) == Some(25));
-    assert!(edge.log().contains("installing a snapshot"), "no snapshot was needed, so nothing was tested");
+    wait_for_newest(&edge, &image, 25);
+    let snapshots = edge.log().matches("installing a snapshot").count();
+    assert!(snapshots > earlier, "no snapshot was needed, so nothing was tested");
 }
 
 /// An edge on a machine of Kubernetes listens on loopback, where Prometheus cannot read its metrics.

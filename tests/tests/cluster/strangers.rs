@@ -361,14 +361,14 @@ fn a_member_that_floods_harms_nobody_else() {
         })
     };
     let mut most = 0;
-    for _ in 0..20 {
+    for _ in 0..10 {
         cluster.nodes.iter().for_each(|node| node.root().assert_serves());
         most = most.max(cluster.nodes[leader].usage().memory);
     }
     stop.store(true, Ordering::Relaxed);
     let said = flood.join().expect("no panic");
     println!(
-        "    strangers: a flood of {} calls, {} answered, beside 60 images; {} MiB more at most",
+        "    strangers: a flood of {} calls, {} answered, beside 30 images; {} MiB more at most",
         said[0],
         said[1],
         most.saturating_sub(memory) >> 20

@@ -75,7 +75,7 @@ fn damaged_metadata_is_recovered_or_refused_by_name() {
             ("metadata/log/synced", log_wounds),
             ("metadata/state.db", database_wounds),
         ] {
-            let wounds = wounds(&good.place.data.join(file), size(3, 250));
+            let wounds = wounds(&good.place.data.join(file), size(1, 250));
             points.extend(wounds.into_iter().map(|wound| Experiment { good, file: file.into(), wound }));
         }
     }

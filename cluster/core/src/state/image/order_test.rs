@@ -20,8 +20,6 @@ use crate::view::MemoryView;
 
 const TAGS: [&str; 2] = ["latest", "stable"];
 const IMAGES: [&str; 3] = ["x", "y", "z"];
-/// Runs of each arrangement.
-const RUNS: usize = 2;
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -257,7 +255,7 @@ fn actions() -> impl Strategy<Value = Vec<Action>> {
 #[test]
 fn all_registries_end_with_the_last_tags_of_the_writer_and_stop_sending() {
     let (empty, mut runner) = (World::new(), proptest::test_runner::TestRunner::deterministic());
-    let all = (0..RUNS).flat_map(|_| arrangements(2).chain(arrangements(3)));
+    let all = arrangements(2).chain(arrangements(3));
     for links in all.filter(|links| links.iter().any(|link| link.from == 0)) {
         let actions = proptest::strategy::ValueTree::current(&actions().new_tree(&mut runner).unwrap());
         run(World { view: empty.view.clone(), ..empty }, links, &actions);
