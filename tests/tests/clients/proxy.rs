@@ -109,9 +109,8 @@ impl NodeBehindProxy {
     }
 }
 
-/// Builds, pushes and pulls an image with a layer of `size` bytes. The daemon trusts the authority in the way that the
-/// documentation describes.
-fn use_docker(sandbox: &Sandbox, authority: &Path, size: usize) {
+/// Builds, pushes and pulls an image. The daemon trusts the authority in the way that the documentation describes.
+fn use_docker(sandbox: &Sandbox, authority: &Path) {
     let certificates = sandbox.path("docker-certs");
     let folder = certificates.join(sandbox.host());
     fs::create_dir_all(&folder).expect("a folder");
@@ -119,7 +118,7 @@ fn use_docker(sandbox: &Sandbox, authority: &Path, size: usize) {
     let _docker = Docker::start_with_certificates(sandbox, &certificates);
     sandbox.log_in("docker");
     let (image, context) = (sandbox.image_name("team/docker:v1"), write_build_context(sandbox));
-    fs::write(Path::new(&context).join("unique"), unique_bytes(size)).expect("a file");
+    fs::write(Path::new(&context).join("unique"), unique_bytes(1 << 20)).expect("a file");
     sandbox.run("docker", &["build", "-q", "-t", &image, &context]);
     sandbox.run("docker", &["push", "-q", &image]);
     sandbox.run("docker", &["system", "prune", "-af"]);
@@ -190,15 +189,17 @@ fn use_containerd(sandbox: &Sandbox, layout: &Layout) {
 fn every_client_logs_in_pushes_and_pulls_behind_nginx() {
     let proxied = NodeBehindProxy::start("nginx", nginx);
     let (sandbox, authority) = (&proxied.sandbox, proxied.directory.path().join(tls::AUTHORITY));
-    let layout =
-        Layout::write_of_size(&sandbox.path("layout"), Entry::Image, Compression::Plain, LARGE_LAYER);
-    use_crane(sandbox, &layout);
-    use_oras(sandbox, &layout);
-    use_skopeo(sandbox, &layout);
+    let [large, small] = [("large", LARGE_LAYER), ("small", 1 << 20)].map(|(name, size)| {
+        Layout::write_of_size(&sandbox.path(name), Entry::Image, Compression::Plain, size)
+    });
+    // crane streams a layer in a PATCH, and oras sends it in a PUT. The other clients do one or the other.
+    use_crane(sandbox, &large);
+    use_oras(sandbox, &large);
+    use_skopeo(sandbox, &small);
     use_helm(sandbox);
-    use_containerd(sandbox, &layout);
+    use_containerd(sandbox, &small);
     use_podman_and_buildah(sandbox);
-    use_docker(sandbox, &authority, LARGE_LAYER);
+    use_docker(sandbox, &authority);
     proxied.check_node();
 }
 
@@ -207,6 +208,6 @@ fn docker_and_podman_log_in_push_and_pull_behind_caddy() {
     let proxied = NodeBehindProxy::start("caddy", caddy);
     let (sandbox, authority) = (&proxied.sandbox, proxied.directory.path().join(tls::AUTHORITY));
     use_podman_and_buildah(sandbox);
-    use_docker(sandbox, &authority, 1 << 20);
+    use_docker(sandbox, &authority);
     proxied.check_node();
 }

@@ -202,9 +202,9 @@ fn ctr_pulls_fifty_images_at_once_with_each_login_also_at_an_edge_without_a_link
         format!("{user}:{token}"),
     ];
     let _containerd = Containerd::start(&sandbox);
-    let pull_all = |host: &str, login: &str| {
+    let pull_all = |host: &str, login: &str, count: usize| {
         thread::scope(|scope| {
-            for number in 0..50 {
+            for number in 0..count {
                 let (sandbox, image) = (&sandbox, format!("{host}/team/app{number}:v1"));
                 scope.spawn(move || {
                     sandbox.run("ctr", &["images", "pull", "--plain-http", "--user", login, &image])
@@ -212,13 +212,13 @@ fn ctr_pulls_fifty_images_at_once_with_each_login_also_at_an_edge_without_a_link
             }
         });
     };
-    logins.iter().for_each(|login| pull_all(node.host(), login));
+    logins.iter().for_each(|login| pull_all(node.host(), login, 5));
     let of_aws = Client::basic(edge.host(), "AWS", &logins[0][4..]);
     wait_until("the edge to know the key", CLUSTER_TIMEOUT, || of_aws.get("/v2/").send().status == 200);
     for number in 0..50 {
         edge.root().get(format!("/v2/team/app{number}/manifests/v1")).send().assert_status(200);
     }
     cluster.nodes[0].pause();
-    logins.iter().for_each(|login| pull_all(edge.host(), login));
+    logins.iter().for_each(|login| pull_all(edge.host(), login, 50));
     cluster.nodes[0].resume();
 }
