@@ -1,4 +1,4 @@
-//! Parses signatures of images in cosign's formats, and finds out which image was signed. [`super::key`] verifies the
+//! Parses signatures of images in cosign's formats, and finds out which image was signed. [`proto::public_key`] verifies the
 //! signatures.
 //!
 //! Both formats name the image, which is compared before any key is tried. Version 2 ("simple signing") signs a small
