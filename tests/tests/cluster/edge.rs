@@ -278,6 +278,8 @@ fn an_edge_catches_up_from_far_behind() {
     wait_for_newest(&edge, &image, 0);
     let earlier = edge.log().matches("installing a snapshot").count();
     edge.kill();
+    // Otherwise the node would keep its log for a while, behind the snapshot that it has just sent.
+    cluster.nodes[0].restart();
     // The cluster keeps at most this many bytes of its log.
     const MAX_LOG_BYTES: u64 = 64 << 20;
     (0..26).for_each(|number| put_newest(&cluster.nodes[0].root(), &image, number, 3 << 20));

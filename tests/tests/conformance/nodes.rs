@@ -25,6 +25,8 @@ fn both_suites_pass_on_every_kind_of_node_and_through_a_load_balancer() {
     for (name, host) in faces {
         let sandbox = || Sandbox::through(&cluster.nodes[0], host);
         official::assert_passes(&sandbox(), &format!("new-{name}"));
-        version_1_1::assert_passes(&sandbox(), &format!("old-{name}"));
+        if name == "balancer" || is_full_run() {
+            version_1_1::assert_passes(&sandbox(), &format!("old-{name}"));
+        }
     }
 }
