@@ -4,31 +4,23 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::advice::follow_advice;
 use tests::blob_files::blob_file;
-use tests::bucket_server::{BUCKET, BucketServer};
 use tests::cluster::{CLUSTER_TIMEOUT, free_port};
 use tests::content::{media_type, sha256};
 use tests::http::Client;
 use tests::issuer::now_s;
-use tests::namespace::Namespace;
 use tests::principal::{DEFAULT_ACCOUNT, command_output};
-use tests::process::{Daemon, run_command};
-use tests::sandbox::program_path;
-use tests::server::shoal_binary;
+use tests::process::Daemon;
 use tests::wait::{wait_for, wait_until};
 use tests::{Server, ServerOptions, clock, tls};
 
+use crate::first_release::buckets::{REACH_BUCKET, restore, restore_from, start_bucket, succeed};
 use crate::first_release::{LEVEL_26, assert_same_responses, expected, options, text, unpack};
-
-/// Server of the bucket, as the nodes have stored it.
-const ENDPOINT: &str = "http://127.0.0.1:9000";
-const REACH_BUCKET: [&str; 2] = ["--outgoing-networks", "127.0.0.1"];
 
 /// Returns the offset for a clock that shows this many days after the kill.
 fn days_after_kill(days: i64) -> String {
@@ -42,30 +34,6 @@ fn node_options(directory: &Path, name: &str, arguments: &[&str]) -> ServerOptio
     clock::set(&directory.join("clock"), &days_after_kill(0));
     clock::use_cached_clock_file(&mut options, &directory.join("clock"));
     options
-}
-
-/// Moves the test to a network of its own, where the stored ports are free, and serves the bucket at [`ENDPOINT`].
-fn start_bucket() -> BucketServer {
-    Namespace::enter();
-    let (server, directory) = (BucketServer::minio(), unpack(LEVEL_26, "bucket"));
-    let objects = directory.path().join("objects").display().to_string();
-    server.mc(&["mirror", &objects, &format!("server/{BUCKET}")]);
-    let proxy = server.endpoint_for_any_clock();
-    let [stored, port] = [ENDPOINT, &proxy].map(|url| url.rsplit(':').next().expect("a port"));
-    let rule = format!("-w -t nat -A OUTPUT -p tcp --dport {stored} -j REDIRECT --to-ports {port}");
-    succeed(Command::new(program_path("iptables")).args(rule.split(' ')), "");
-    server
-}
-
-fn succeed(command: &mut Command, input: &str) {
-    run_command(command, input.as_bytes(), CLUSTER_TIMEOUT).expect("it ends").assert_success();
-}
-
-/// Returns `shoal backup restore` for the data directory and the clock of a node.
-fn restore(options: &ServerOptions) -> Command {
-    let mut command = Command::new(shoal_binary());
-    command.args(["backup", "restore", "--data-dir"]).args(&options.data).envs(options.environment.clone());
-    command
 }
 
 /// Restores the backup file. Returns the options of its node.
@@ -93,7 +61,7 @@ fn get(node: &Server, path: &str) -> Value {
 #[test]
 #[ignore = "needs root, faketime and MinIO: tests/run"]
 fn nodes_that_were_killed_under_load_have_every_acknowledged_write_and_go_on() {
-    let (_bucket, directory) = (start_bucket(), unpack(LEVEL_26, "data"));
+    let (_bucket, directory) = (start_bucket(LEVEL_26), unpack(LEVEL_26, "data"));
     let options =
         [("first", "a", 5001), ("second", "b", 5002), ("third", "c", 5003)].map(|(name, zone, port)| {
             let own = ["--zone", zone, "--peer-listen", &format!("127.0.0.1:{port}")];
@@ -208,14 +176,11 @@ fn assert_settings_can_be_updated(node: &Server) {
 #[test]
 #[ignore = "needs root, faketime and MinIO: tests/run"]
 fn the_backups_in_the_bucket_are_restored() {
-    let bucket = start_bucket();
+    let (bucket, _) = start_bucket(LEVEL_26);
     for prefix in ["home", "scheduled"] {
         let directory = tempfile::tempdir().expect("a directory");
         let options = node_options(directory.path(), "first", &REACH_BUCKET);
-        let source = [&bucket.url(prefix), "--endpoint", ENDPOINT, "--recovery-key-file", "-"];
-        let key = &expected(LEVEL_26)["recovery_keys"][prefix];
-        succeed(restore(&options).args(source).envs(bucket.login_variables()), text(key));
-        let node = Server::start(options);
+        let node = restore_from(&bucket, prefix, &expected(LEVEL_26)["recovery_keys"][prefix], options);
         assert_same_responses(LEVEL_26, &node, "responses");
         node.root().assert_serves();
     }

@@ -3,6 +3,7 @@
 //! `tests/fixtures/make` stored the data with these releases, and recorded their responses. Later releases may add
 //! members to these responses, but must not change or drop any.
 
+mod buckets;
 mod level_14;
 mod level_18;
 mod level_26;
