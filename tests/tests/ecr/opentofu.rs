@@ -18,6 +18,8 @@ fn opentofu_applies_plans_no_change_and_destroys() {
         format!("AWS_SECRET_ACCESS_KEY={}", key["secret"].as_str().expect("a secret")),
         format!("AWS_ENDPOINT_URL={}", node.url()),
         "AWS_EC2_METADATA_DISABLED=true".to_owned(),
+        // Each command loads the schema of all resources of AWS. Collecting garbage less often saves a tenth.
+        "GOGC=400".to_owned(),
     ];
     let tofu = |arguments: &[&str]| {
         let variables = variables.each_ref().map(String::as_str);

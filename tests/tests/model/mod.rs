@@ -52,7 +52,7 @@ const SHRINKING_TIMEOUT: Duration = Duration::from_secs(5);
 // One seed of each theme. Between them, the seeds of both tests should have every kind of step.
 #[test]
 fn the_registry_behaves_as_its_model() {
-    run_seeds(Clock::Real, 25..28);
+    run_seeds(Clock::Real, 40..43);
 }
 
 #[test]

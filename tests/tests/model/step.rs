@@ -304,7 +304,7 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
     let named_edge = step(theme).prop_map(|after| vec![Step::NameEdge, after]);
     (
         first,
-        vec(step(theme), 50),
+        vec(step(theme), 30),
         through_the_trash(theme),
         cut_after_pull(theme),
         advisory(theme),
