@@ -2,7 +2,7 @@
 //! the same format.
 //!
 //! ```text
-//! "shoal-backup 1\n"
+//! "shoal-backup 2\n"; up to the format level 26, "shoal-backup 1\n"
 //! frames: kind (1 byte), length of the rest (4 bytes, little endian), the rest:
 //!   1 head   JSON of [`BackupHeader`]; exactly one, the first
 //!   2 blob   JSON of [`ReferencedBlob`]; all of them, before the first pair
@@ -13,13 +13,20 @@
 //! A file that is incomplete, altered or of another version is an error. Its content must not be used before the end
 //! was checked, so a reader that applies a backup reads it twice.
 
+use std::path::{Path, PathBuf};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::{Algorithm, Digest, Hasher};
+use crate::encrypted_backup::{EncryptedKeys, is_encrypted};
 use crate::name::Tag;
 
-const MAGIC: &[u8] = b"shoal-backup 1\n";
+const MAGIC: &[u8] = b"shoal-backup 2\n";
+/// The only beginning that releases up to [`LAST_UNCHECKED_LEVEL`] accept. It has the length of [`MAGIC`].
+const UNCHECKED_MAGIC: &[u8] = b"shoal-backup 1\n";
+/// Last format level whose release ignores [`BackupHeader::level`].
+const LAST_UNCHECKED_LEVEL: u32 = 26;
 const HEAD: u8 = 1;
 const BLOB: u8 = 2;
 const PAIR: u8 = 3;
@@ -29,7 +36,7 @@ const FRAME_HEADER_SIZE: usize = 5;
 /// Maximum length of a frame without its header, bytes: a pair with the longest key and value of the state.
 const MAX_FRAME: usize = (64 << 20) + (8 << 10);
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
     /// Cluster id in hexadecimal.
     pub cluster_id: String,
@@ -40,6 +47,15 @@ pub struct BackupHeader {
     pub time_ms: u64,
     /// Version of Shoal that wrote the backup.
     pub release: String,
+    /// Format level of the saved cluster. 0: the release did not record it.
+    #[serde(default)]
+    pub level: u32,
+    /// Whether the operator has asked for the metadata alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_without_blobs: bool,
+    /// Absent if the cluster had no recovery key, and in a file that is encrypted whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted_keys: Option<EncryptedKeys>,
     /// Whether the backup was written to the home of its blobs, so that a restore can leave them there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_in_home_bucket: bool,
@@ -119,6 +135,9 @@ pub enum BackupError {
     /// The file has another format, or another version of it.
     #[error("not a backup, or one that was written by a newer release")]
     UnsupportedFormat,
+    /// See [`crate::encrypted_backup`].
+    #[error("the backup is encrypted")]
+    Encrypted,
     #[error("the backup is cut off: the file ends before its last part")]
     Truncated,
     /// The content does not match the checksum or the format.
@@ -135,8 +154,9 @@ pub struct Encoder {
 impl Encoder {
     /// Starts a backup with its metadata.
     pub fn new(header: &BackupHeader) -> Self {
-        let mut encoder = Self { hasher: Hasher::new(Algorithm::Sha256), output: MAGIC.to_vec() };
-        encoder.hasher.update(MAGIC);
+        let magic = if header.level > LAST_UNCHECKED_LEVEL { MAGIC } else { UNCHECKED_MAGIC };
+        let mut encoder = Self { hasher: Hasher::new(Algorithm::Sha256), output: magic.to_vec() };
+        encoder.hasher.update(magic);
         encoder.frame(HEAD, &[&json(header)]);
         encoder
     }
@@ -222,12 +242,16 @@ impl Decoder {
     /// See [`BackupError`]. The decoder cannot continue after an error.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, BackupError> {
         if self.state == DecoderState::Magic {
-            let Some(magic) = self.peek(MAGIC.len()) else {
-                let is_other = !MAGIC.starts_with(&self.bytes[self.position..]);
-                return if is_other { Err(BackupError::UnsupportedFormat) } else { Ok(None) };
-            };
-            if magic != MAGIC {
-                return Err(BackupError::UnsupportedFormat);
+            let start = self.peek(MAGIC.len()).unwrap_or(&self.bytes[self.position..]);
+            if ![MAGIC, UNCHECKED_MAGIC].iter().any(|magic| magic.starts_with(start)) {
+                return Err(if is_encrypted(start) {
+                    BackupError::Encrypted
+                } else {
+                    BackupError::UnsupportedFormat
+                });
+            }
+            if start.len() < MAGIC.len() {
+                return Ok(None);
             }
             self.consume(MAGIC.len());
             self.state = DecoderState::Head;
@@ -292,6 +316,12 @@ impl Decoder {
             _ => Err(BackupError::Truncated),
         }
     }
+}
+
+/// Returns the directory that has the blobs of a backup file, unless the operator names another one. All backups in a
+/// folder share it.
+pub fn blobs_beside(file: &Path) -> PathBuf {
+    file.with_file_name("blobs")
 }
 
 /// Returns the path of a blob in a directory of blobs: `<algorithm>/<first two digits>/<hex>`.

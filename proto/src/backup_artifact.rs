@@ -1,6 +1,9 @@
 //! Form of a backup in another registry: an index under a tag, which lists manifests of two types. The layers of the
-//! first type, joined in order, are the backup file (`crate::backup`). The layers of the second type are the blobs that
-//! the backup needs. Every blob is listed as a layer, so that the registry's garbage collection keeps it.
+//! first type, joined in order, are the backup file (`crate::encrypted_backup` or `crate::backup`). The layers of the
+//! second type are the blobs that the backup needs. Every blob is listed as a layer, and every manifest has a tag, so
+//! that the registry's garbage collection keeps them.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +22,9 @@ pub const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 pub const EMPTY_CONFIG: &[u8] = b"{}";
 const EMPTY_TYPE: &str = "application/vnd.oci.empty.v1+json";
 const LAYER_TYPE: &str = "application/octet-stream";
+/// Annotation with the tag of a manifest. So no two backups share one, and the deletion of an old backup by digest
+/// leaves the others whole.
+const TAG_ANNOTATION: &str = "vnd.shoal.backup.tag";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -38,6 +44,8 @@ struct Manifest {
     artifact_type: String,
     config: Descriptor,
     layers: Vec<Descriptor>,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,14 +71,20 @@ pub fn sized(content: &[u8]) -> SizedDigest {
     SizedDigest { digest: Digest::of(Algorithm::Sha256, content), size: content.len() as u64 }
 }
 
+/// Returns the tag of the manifest at `position` in the index of the backup `name`.
+pub fn part_tag(name: &str, position: usize) -> String {
+    format!("{name}.part-{}", position + 1)
+}
+
 /// Returns a manifest with at most [`MAX_LAYERS`] layers.
-pub fn manifest(artifact_type: &str, layers: &[SizedDigest]) -> Vec<u8> {
+pub fn manifest(tag: &str, artifact_type: &str, layers: &[SizedDigest]) -> Vec<u8> {
     json(&Manifest {
         schema_version: 2,
         media_type: MANIFEST_TYPE.to_owned(),
         artifact_type: artifact_type.to_owned(),
         config: descriptor(EMPTY_TYPE, sized(EMPTY_CONFIG), None),
         layers: layers.iter().map(|layer| descriptor(LAYER_TYPE, *layer, None)).collect(),
+        annotations: BTreeMap::from([(TAG_ANNOTATION.to_owned(), tag.to_owned())]),
     })
 }
 
@@ -118,7 +132,8 @@ mod tests {
     #[test]
     fn what_was_written_is_read() {
         let layers = [sized(b"a"), sized(b"bc")];
-        let written = manifest(STATE_TYPE, &layers);
+        let written = manifest("a", STATE_TYPE, &layers);
+        assert_ne!(written, manifest("b", STATE_TYPE, &layers));
         assert_eq!(read_manifest(&written).expect("a manifest"), (STATE_TYPE.to_owned(), layers.to_vec()));
         let listed = index(&[(STATE_TYPE, sized(&written))]);
         assert_eq!(read_index(&listed).expect("an index"), [sized(&written)]);
@@ -128,7 +143,7 @@ mod tests {
     #[test]
     fn a_full_manifest_fits_into_every_registry() {
         let layer = SizedDigest { digest: Digest::of(Algorithm::Sha512, b""), size: u64::MAX };
-        let size = manifest(BLOBS_TYPE, &vec![layer; MAX_LAYERS]).len();
+        let size = manifest("a", BLOBS_TYPE, &vec![layer; MAX_LAYERS]).len();
         assert!(size <= crate::manifest::MAX_MANIFEST_BYTES, "{size}");
     }
 }

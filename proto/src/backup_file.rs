@@ -17,8 +17,16 @@ pub enum BackupFileError {
     #[error("{} cannot be used: {reason}", .path.display())]
     Io { path: PathBuf, reason: io::Error },
     /// The file is not a complete backup.
-    #[error("{}: {reason}; take another backup", .path.display())]
+    #[error("{}: {reason}; {}", .path.display(), advice(*.reason))]
     Content { path: PathBuf, reason: BackupError },
+}
+
+fn advice(reason: BackupError) -> &'static str {
+    match reason {
+        BackupError::UnsupportedFormat => "check the path, or use the release that wrote it",
+        BackupError::Encrypted => "`shoal backup verify` and `restore` read it with --recovery-key-file",
+        BackupError::Truncated | BackupError::Damaged => "take another backup",
+    }
 }
 
 /// Reader of a backup from a file or a node. It blocks. Trust its frames only after [`Self::next_frame`] returned

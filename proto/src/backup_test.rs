@@ -9,8 +9,8 @@ fn sample() -> (Vec<Frame>, Vec<u8>) {
         term: 2,
         time_ms: 5,
         release: "1.2.3".into(),
-        is_in_home_bucket: false,
-        ancestry: Default::default(),
+        level: 27,
+        ..BackupHeader::default()
     };
     let blob = ReferencedBlob {
         digest: "sha256:00".into(),
@@ -61,6 +61,20 @@ fn every_flipped_bit_and_every_truncation_is_refused() {
     }
     assert!(read(&[&bytes[..], b"x"].concat(), 16).is_err());
     assert_eq!(read(b"hello", 16), Err(BackupError::UnsupportedFormat));
+}
+
+#[test]
+fn only_a_backup_up_to_level_26_has_the_beginning_that_its_release_accepts() {
+    for (level, beginning) in [(0, "shoal-backup 1\n"), (26, "shoal-backup 1\n"), (27, "shoal-backup 2\n")] {
+        let head = BackupHeader { level, ..BackupHeader::default() };
+        let mut encoder = Encoder::new(&head);
+        encoder.end();
+        let bytes = encoder.take();
+        assert!(bytes.starts_with(beginning.as_bytes()), "{level}");
+        assert_eq!(read(&bytes, 1), Ok(vec![Frame::Head(head)]));
+    }
+    assert_eq!(read(b"shoal-backup 3\n", 64), Err(BackupError::UnsupportedFormat));
+    assert_eq!(read(b"shoal-encrypted-backup 1\n", 64), Err(BackupError::Encrypted));
 }
 
 #[test]

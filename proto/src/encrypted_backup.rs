@@ -8,6 +8,8 @@
 //!
 //! The cipher is AES-256-GCM. Its key is the HMAC-SHA-256 of the salt, so each file has its own. The nonce is the
 //! position of the chunk and whether it is the last one, so chunks cannot be moved or cut off unnoticed.
+//!
+//! A backup that must open without the recovery key has only the keys in this form: [`EncryptedKeys`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,9 +17,12 @@ use std::str::FromStr;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER_PERMISSIVE;
+use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 const MAGIC: &[u8] = b"shoal-encrypted-backup 1\n";
+/// First bytes of encrypted backups of every version.
+const MAGIC_PREFIX: &[u8] = b"shoal-encrypt";
 /// Begins a recovery key. The number is the version of the format.
 const KEY_PREFIX: &str = "shoal-recovery1.";
 const KEY_ID_SIZE: usize = 8;
@@ -33,7 +38,7 @@ const TAG_SIZE: usize = 16;
 pub struct RecoveryKey(Zeroizing<[u8; 32]>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a recovery key: `shoal backup schedule` printed it as {KEY_PREFIX} and 64 letters and digits")]
+#[error("not a recovery key: Shoal printed it as {KEY_PREFIX} and 64 letters and digits")]
 pub struct RecoveryKeyError;
 
 impl RecoveryKey {
@@ -101,6 +106,32 @@ pub enum DecryptError {
     WrongKey,
     #[error("the file is damaged or cut off")]
     Damaged,
+}
+
+/// Whether a file with these first bytes, at least 13, is an encrypted backup.
+pub fn is_encrypted(start: &[u8]) -> bool {
+    start.starts_with(MAGIC_PREFIX)
+}
+
+/// The keys of a cluster's secrets, as an encrypted file without a backup in it, in hexadecimal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptedKeys(String);
+
+impl EncryptedKeys {
+    /// `encryptor` must be new.
+    pub fn new(encryptor: Encryptor) -> Self {
+        Self(HEXLOWER_PERMISSIVE.encode(&encryptor.finish()))
+    }
+
+    /// # Errors
+    /// See [`DecryptError`].
+    pub fn decrypt(&self, key: &RecoveryKey) -> Result<Vec<SavedKey>, DecryptError> {
+        let file = HEXLOWER_PERMISSIVE.decode(self.0.as_bytes()).map_err(|_| DecryptError::Damaged)?;
+        let (header, chunks) = file.split_at_checked(HEADER_SIZE).ok_or(DecryptError::Damaged)?;
+        let mut decryptor = Decryptor::new(key, header)?;
+        decryptor.push(chunks)?;
+        Ok(decryptor.finish()?.1)
+    }
 }
 
 /// Cipher of one file, and the position of its next chunk.
@@ -296,6 +327,14 @@ mod tests {
     fn another_key_and_another_format_are_not_taken_for_damage() {
         assert_eq!(decrypt(&RecoveryKey::new([0; 32]), &encrypt(b"a")), Err(DecryptError::WrongKey));
         assert_eq!(decrypt(&key(), b"shoal-backup 1\n"), Err(DecryptError::UnsupportedFormat));
+    }
+
+    #[test]
+    fn the_keys_alone_come_back_only_with_their_recovery_key() {
+        let keys = EncryptedKeys::new(Encryptor::new(&key(), [4; SALT_SIZE], &KEYS));
+        assert!(keys.decrypt(&key()).is_ok_and(|keys| keys == KEYS));
+        assert_eq!(keys.decrypt(&RecoveryKey::new([0; 32])).err(), Some(DecryptError::WrongKey));
+        assert_eq!(EncryptedKeys("00".to_owned()).decrypt(&key()).err(), Some(DecryptError::Damaged));
     }
 
     #[test]

@@ -141,7 +141,7 @@ async fn measure_scans(cluster: &mut Cluster, backup: &Path) -> anyhow::Result<V
         ("shoal image list", &["image", "list", REPOSITORY]),
         ("shoal usage", &["usage"]),
         ("garbage collection", &["job", "run", "collection", "--wait"]),
-        ("backup of the metadata", &["backup", "save", &backup]),
+        ("backup of the metadata", &["backup", "save", &backup, "--no-blobs"]),
     ];
     let mut costs = Vec::new();
     for (what, arguments) in commands {

@@ -152,6 +152,21 @@ impl Client {
         self.send(Method::POST, path, body, REQUEST_TIMEOUT)
     }
 
+    /// Like [`Self::post`]. `None`: the status is 404.
+    pub(crate) fn post_if_found<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        document: &impl Serialize,
+    ) -> Result<Option<T>, ClientError> {
+        let body = SendBody::from_json(document).map_err(|source| self.unreachable(source))?;
+        let _waiting = self.show_waiting();
+        let response = self.exchange(Method::POST, path, body, REQUEST_TIMEOUT)?;
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        self.parse(self.check_status(response)?).map(Some)
+    }
+
     /// Like [`Self::post`], for one request that may take as long as [`STREAM_TIMEOUT`].
     pub(crate) fn post_slow<T: DeserializeOwned>(
         &self,

@@ -1,8 +1,8 @@
 //! Encryption keys for secrets that must be readable again: see [`proto::secret`].
 //!
-//! The keys are in the file `<data-dir>/secrets.keys`. They never enter the log, the state or a backup file, so the
-//! encrypted secrets there are useless without them. Only backups in a bucket have them, encrypted with the recovery
-//! key. Full nodes exchange the keys with each other (`crate::secrets`). The cipher is AES-256-GCM
+//! The keys are in the file `<data-dir>/secrets.keys`. They never enter the log or the state, so the encrypted secrets
+//! there are useless without them. Backups have them only encrypted with the recovery key.
+//! Full nodes exchange the keys with each other (`crate::secrets`). The cipher is AES-256-GCM
 //! (NIST SP 800-38D).
 
 use std::collections::BTreeSet;

@@ -12,8 +12,8 @@ use anyhow::{Result, bail};
 use blobs::BlobStore;
 use cli::{Format, bytes, pairs, render, warn};
 use cluster::{BootstrapConfig, Position, StorageError};
-use cluster_core::record::format_cluster_id;
-use cluster_core::state::migration::{MigrationError, add_copy, digest_of_blob, migrate_value};
+use cluster_core::record::{RegistryDocument, format_cluster_id};
+use cluster_core::state::migration::{MigrationError, add_copy, digest_of_blob, is_singleton, migrate_value};
 use cluster_core::view::Pair;
 use member::keyring::{Key, Keyring};
 use member::node_key::NodeKey;
@@ -25,11 +25,11 @@ use proto::identity::NodeId;
 use runtime::data_dir::DataDir;
 use serde::Serialize;
 
-use super::backup_source::{BackupSource, BlobSource, BucketArgs};
+use super::backup_source::{BackupSource, BlobArgs, BlobSource, SourceArgs};
 use super::blob_import::import_blobs;
 use super::home_restore;
 use super::process::print;
-use super::saved_backup::{self, CheckedBackup};
+use super::saved_backup::{self, CheckedBackup, why_without_blobs};
 
 /// Name of the metadata directory until it is complete.
 pub(super) const UNFINISHED_METADATA: &str = "metadata.new";
@@ -49,11 +49,10 @@ pub(crate) struct Restore {
     /// Empty directory for all data of the new node
     #[arg(long, env = "SHOAL_DATA_DIR", hide_env_values = true, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Directory that `shoal backup save --blobs` wrote; without it, the images of a backup file have to be pushed again
-    #[arg(long, value_name = "DIR")]
-    blobs: Option<PathBuf>,
     #[command(flatten)]
-    bucket: BucketArgs,
+    blobs: BlobArgs,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Output format: table, json or yaml
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
@@ -84,7 +83,7 @@ impl Restore {
     }
 
     async fn restore(self) -> Result<()> {
-        let source = BackupSource::open(&self.file, self.blobs.as_deref(), &self.bucket).await?;
+        let source = BackupSource::open(&self.file, &self.blobs, &self.source).await?;
         warn(&format!("checking {}", source.name));
         let backup = CheckedBackup::read(&source.file)?;
         let contradictions = saved_backup::describe(&backup.contradictions);
@@ -118,7 +117,12 @@ impl Restore {
         let unfinished = data.path().join(UNFINISHED_METADATA);
         let cluster_id = new_cluster_id()?;
         let target = NewCluster { id: cluster_id, node: key.node(), missing: elsewhere };
+        // Without its encryption key, it would be a problem in the status. The next `shoal backup save` makes a new one.
+        let lacks_keys = source.keys.is_empty();
+        let is_unreadable =
+            move |(key, _): &Pair| lacks_keys && is_singleton(key, RegistryDocument::RecoveryKey);
         let pairs = saved_backup::pairs(&source.file)?
+            .filter(move |pair| !pair.as_ref().is_ok_and(is_unreadable))
             .map(move |pair| home.iter().try_fold(pair?, home_restore::convert));
         cluster::bootstrap(&unfinished, config, target.convert(pairs)).await?;
         fs::rename(&unfinished, data.metadata())?;
@@ -161,7 +165,7 @@ impl Restore {
             BlobStore::open(&data.blobs(), blobs::Settings::new(node)).await?;
             return Ok((blobs.iter().map(|copy| copy.digest).collect(), missing));
         }
-        let elsewhere = Self::import_blobs(source, data, node, backup.counts).await?;
+        let elsewhere = Self::import_blobs(source, data, node, backup).await?;
         let only_at_home = elsewhere.intersection(&backup.in_bucket).count();
         if only_at_home > 0 {
             warn(&format!(
@@ -178,14 +182,17 @@ impl Restore {
         source: &BackupSource,
         data: &DataDir,
         node: NodeId,
-        counts: BackupCounts,
+        CheckedBackup { head, counts, .. }: &CheckedBackup,
     ) -> Result<BTreeSet<Digest>> {
         match &source.blobs {
             Some(blobs) => {
                 let (count, size) = (counts.blobs, bytes(counts.blob_bytes));
                 warn(&format!("importing {count} blobs, {size}, from {blobs}"));
             }
-            None => warn("restoring only the metadata, because there is no --blobs"),
+            None => warn(&format!(
+                "restoring only the metadata, because {}: push the images again",
+                why_without_blobs(head)
+            )),
         }
         let store = BlobStore::open(&data.blobs(), blobs::Settings::new(node)).await?;
         let missing = import_blobs(&store, saved_backup::blobs(&source.file)?, source.blobs.as_ref()).await?;
@@ -200,8 +207,8 @@ impl Restore {
                 counts.blobs
             ),
             Some(BlobSource::Directory(dir)) if has_none => bail!(
-                "{} contains none of the backup's {} blobs, so nothing was restored: give the directory that `shoal \
-                 backup save --blobs` wrote, or leave out --blobs to restore only the metadata",
+                "{} contains none of the backup's {} blobs, so nothing was restored: name their directory with \
+                 --blobs, or restore only the metadata with --no-blobs",
                 dir.display(),
                 counts.blobs
             ),
@@ -241,23 +248,31 @@ impl Restore {
                 ("blobs missing", report.missing.len().to_string()),
             ]);
             rows + &indented_lines(&report.missing)
-                + &self.missing_keys_hint(report.locked_access_keys)
                 + "start it with: shoal serve --data-dir "
                 + &self.data_dir.display().to_string()
                 + "\n"
-        }))
+        }))?;
+        if !has_encryption_keys {
+            warn(&self.missing_keys_hint(head, access_keys));
+        }
+        Ok(())
     }
 
-    fn missing_keys_hint(&self, locked_access_keys: u64) -> String {
-        if locked_access_keys == 0 {
-            return String::new();
-        }
-        let file = self.data_dir.join("secrets.keys");
+    fn missing_keys_hint(&self, head: &BackupHeader, access_keys: u64) -> String {
+        let remedy = match head.encrypted_keys {
+            Some(_) => {
+                "without the recovery key. Restore again with --recovery-key-file, into an empty directory"
+                    .to_owned()
+            }
+            None => format!(
+                "without the file secrets.keys, which this backup lacks. Copy it from a node of the saved cluster to {} \
+                 before the start",
+                self.data_dir.join("secrets.keys").display()
+            ),
+        };
         format!(
-            "{locked_access_keys} access keys do not work without the file secrets.keys, which backup files lack. \
-             Copy it from a node of the saved cluster to {} before the start, or create new access keys. `shoal encryption-key list` shows the other secrets \
-             that need it\n",
-            file.display()
+            "{access_keys} access keys and any other stored secrets do not work {remedy}, or set them anew: `shoal \
+             encryption-key list` shows them"
         )
     }
 }

@@ -13,7 +13,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::backup::{SavedManifest, blob_path};
 use tokio::io::AsyncWriteExt as _;
 
-use super::backup_source::{BackupSource, BlobSource, BucketArgs};
+use super::backup_source::{BackupSource, BlobArgs, BlobSource, SourceArgs};
 use super::saved_backup::{self, CheckedBackup};
 
 /// Blobs that are downloaded at the same time.
@@ -25,13 +25,14 @@ pub(crate) struct RestoreRepositoryArgs {
     #[command(flatten)]
     push: cli::RestoreRepository,
     #[command(flatten)]
-    bucket: BucketArgs,
+    source: SourceArgs,
 }
 
 /// Runs the command. Blocks.
-pub(crate) fn run(RestoreRepositoryArgs { push: args, bucket }: &RestoreRepositoryArgs) -> Result<ExitCode> {
+pub(crate) fn run(RestoreRepositoryArgs { push: args, source }: &RestoreRepositoryArgs) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let source = runtime.block_on(BackupSource::open(&args.file, args.blobs.as_deref(), bucket))?;
+    let blobs = BlobArgs { blobs: args.blobs.clone(), no_blobs: false };
+    let source = runtime.block_on(BackupSource::open(&args.file, &blobs, source))?;
     warn(&format!("checking {}", source.name));
     let backup = CheckedBackup::read(&source.file)?;
     if backup.contradictions.count > 0 {
@@ -64,7 +65,11 @@ pub(crate) fn run(RestoreRepositoryArgs { push: args, bucket }: &RestoreReposito
             args.repository
         ));
     }
-    match source.blobs.as_ref().context("give --blobs, the directory with the blobs of the backup")? {
+    match source
+        .blobs
+        .as_ref()
+        .context("the backup was saved with --no-blobs: give --blobs, a directory that has its blobs")?
+    {
         BlobSource::Directory(dir) => Ok(cli::restore_repository(args, dir, &images)),
         bucket @ BlobSource::Bucket(..) => {
             let advice = "the blobs cannot be downloaded to a temporary directory, which TMPDIR chooses";

@@ -11,7 +11,7 @@ use cluster::StorageError;
 use cluster_core::state::migration::{self, blob_in_bucket};
 use cluster_core::state::saved_state::{Contradictions, SavedStateCheck, default_registry};
 use cluster_core::view::Pair;
-use proto::backup::{BackupHeader, Frame, ReferencedBlob};
+use proto::backup::{BackupError, BackupHeader, Frame, ReferencedBlob};
 use proto::backup_file::{BackupCounts, BackupFileError, BackupReader};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
@@ -51,6 +51,21 @@ impl CheckedBackup {
         })?;
         Ok(Self { head, counts, contradictions: check.finish(), registry, in_bucket, disk_copies })
     }
+}
+
+/// Returns the header of a backup, and whether it needs any blob. Neither is verified yet.
+pub(super) fn beginning(file: &Path) -> Result<(BackupHeader, bool), BackupFileError> {
+    let mut reader = BackupReader::open(file, File::open)?;
+    let Some(Frame::Head(head)) = reader.next_frame()? else {
+        return Err(BackupFileError::Content { path: file.to_owned(), reason: BackupError::Truncated });
+    };
+    // A later level may have other frames. The check of the whole file reports damage.
+    Ok((head, matches!(reader.next_frame(), Ok(Some(Frame::Blob(_))))))
+}
+
+/// Says why a command does not read the blobs of a backup file.
+pub(super) fn why_without_blobs(head: &BackupHeader) -> &'static str {
+    if head.is_without_blobs { "the backup was saved with --no-blobs" } else { "--no-blobs was given" }
 }
 
 /// Describes contradictions, with one text for each. The last one counts those that are left out.

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use blobs::BlobCopy;
-use cli::{Format, TransferProgress, bytes, pairs, render};
+use cli::{Format, TransferProgress, bytes, pairs, render, warn};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::digest::Hasher;
 use serde::Serialize;
 
-use super::backup_source::{BackupSource, BlobSource, BucketArgs};
+use super::backup_source::{BackupSource, BlobArgs, BlobSource, SourceArgs};
 use super::process::print;
 use super::restore::indented_lines;
-use super::saved_backup::{self, CheckedBackup};
+use super::saved_backup::{self, CheckedBackup, why_without_blobs};
 
 /// Blobs that are read at the same time.
 const MAX_CONCURRENT_READS: usize = 8;
@@ -25,11 +25,10 @@ pub(crate) struct Verify {
     /// Backup file, or bucket such as `s3://acme-backups/shoal`
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Directory with the blobs of a backup file; without it, only the metadata is checked
-    #[arg(long, value_name = "DIR")]
-    blobs: Option<PathBuf>,
     #[command(flatten)]
-    bucket: BucketArgs,
+    blobs: BlobArgs,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Output format: table, json or yaml
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
@@ -44,6 +43,7 @@ struct Report {
     blob_bytes: u64,
     /// Whether the blobs were read.
     has_checked_blobs: bool,
+    encryption_keys: KeysCheck,
     /// Contradictions in the metadata.
     contradictions: Vec<String>,
     /// Blobs without a file.
@@ -53,6 +53,15 @@ struct Report {
     /// Blobs that could not be read, each with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreadable: Vec<String>,
+}
+
+/// Result for the keys of the stored secrets.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum KeysCheck {
+    Valid,
+    NotChecked,
+    Absent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,13 +75,18 @@ impl Verify {
     /// Runs the command. Blocks.
     pub(crate) fn run(self) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let source = runtime.block_on(BackupSource::open(&self.file, self.blobs.as_deref(), &self.bucket))?;
+        let source = runtime.block_on(BackupSource::open(&self.file, &self.blobs, &self.source))?;
         let CheckedBackup { head, counts, contradictions, .. } = CheckedBackup::read(&source.file)?;
         let mut report = Report {
             index: head.index,
             blobs: counts.blobs,
             blob_bytes: counts.blob_bytes,
             has_checked_blobs: source.blobs.is_some(),
+            encryption_keys: match head.encrypted_keys {
+                _ if !source.keys.is_empty() => KeysCheck::Valid,
+                Some(_) => KeysCheck::NotChecked,
+                None => KeysCheck::Absent,
+            },
             contradictions: saved_backup::describe(&contradictions),
             missing: Vec::new(),
             damaged: Vec::new(),
@@ -80,6 +94,8 @@ impl Verify {
         };
         if let Some(blobs) = &source.blobs {
             runtime.block_on(check_blobs(blobs, saved_backup::blobs(&source.file)?, &mut report))?;
+        } else {
+            warn(&format!("checking only the metadata, because {}", why_without_blobs(&head)));
         }
         print(&render(self.output, &report, show))?;
         let Report { contradictions, missing, damaged, unreadable, .. } = &report;
@@ -99,7 +115,7 @@ impl Verify {
                  backup` copies those again that the cluster still has"
             ),
             _ => {
-                bail!("blobs are missing or damaged: `shoal backup save FILE --blobs DIR` copies them again")
+                bail!("blobs are missing or damaged: `shoal backup save` to the same place copies them again")
             }
         }
     }
@@ -146,8 +162,13 @@ fn show(report: &Report) -> String {
     let faults = [&report.contradictions, &report.missing, &report.damaged, &report.unreadable];
     let verdict = match (faults.iter().all(|list| list.is_empty()), report.has_checked_blobs) {
         (true, true) => "the backup is whole",
-        (true, false) => "the metadata is whole; add --blobs DIR to check the images too",
+        (true, false) => "the metadata is whole, but it restores no image without its blobs",
         (false, _) => "NOT WHOLE",
+    };
+    let keys = match report.encryption_keys {
+        KeysCheck::Valid => "the recovery key opens them",
+        KeysCheck::NotChecked => "not checked: add --recovery-key-file",
+        KeysCheck::Absent => "the backup lacks their keys",
     };
     let rows = pairs([
         ("result", verdict.to_owned()),
@@ -156,6 +177,7 @@ fn show(report: &Report) -> String {
         ("blobs needed", format!("{}, {}", report.blobs, bytes(report.blob_bytes))),
         ("blobs missing", of_blobs(&report.missing)),
         ("blobs damaged", of_blobs(&report.damaged)),
+        ("stored secrets", keys.to_owned()),
     ]);
     let labelled = |list: &[String], label: &str| {
         indented_lines(&list.iter().map(|digest| format!("{digest} is {label}")).collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! JSON documents of scheduled backups. All times are milliseconds since 1970.
+//! JSON documents of backups. All times are milliseconds since 1970.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -66,9 +66,40 @@ pub struct BackupScheduleRequest {
     /// Whether to continue the backups of another cluster in the bucket. That cluster then stops writing there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub take_over: bool,
-    /// Key that encrypts the backups in the bucket. Absent: the present one, or a new one for another bucket.
+    /// Recovery key of the backups. Absent: the present one, or a new one if the cluster has none or the bucket is new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery_key: Option<String>,
+    /// Whether to replace the recovery key. A bucket must have no backups then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_recovery_key: bool,
+}
+
+/// Request for a recovery key for downloaded backups.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RecoveryKeyRequest {
+    /// Whether to replace the present key.
+    pub new_recovery_key: bool,
+}
+
+/// Response to a [`RecoveryKeyRequest`].
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryKeyResponse {
+    /// New key. No later response has it. Absent: the cluster has one already, or cannot store one before all nodes are
+    /// upgraded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_key: Option<String>,
+    /// Says if the key is one that was made for other backups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// Query of the download of a backup.
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DownloadQuery {
+    /// Whether the caller leaves out the blobs. The backup records that, so that a restore does not expect them.
+    pub no_blobs: bool,
 }
 
 /// Response to a [`BackupScheduleRequest`].
@@ -76,10 +107,10 @@ pub struct BackupScheduleRequest {
 pub struct BackupScheduleResponse {
     #[serde(flatten)]
     pub status: BackupStatus,
-    /// New key that encrypts the backups in the bucket. No later response has it.
+    /// New recovery key of the backups. No later response has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery_key: Option<String>,
-    /// Advice about the settings of the bucket.
+    /// Advice about the recovery key and the settings of a bucket.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }

@@ -45,6 +45,7 @@ const ADVICE: &[(ProblemKind, Advice)] = &[
     (BucketReadOnly, AppliedBy("images_users_and_access_keys_survive_the_loss_of_all_disks")),
     // For the backups in the home of blobs, the command only shows the bucket.
     (OldBackup, AppliedBy("an_overdue_backup_is_a_problem_until_there_is_one")),
+    (NoRecoveryKey, AppliedBy("a_stored_schedule_without_a_recovery_key_is_a_problem_until_it_gets_one")),
     (
         LoginRefused,
         AppliedBy(

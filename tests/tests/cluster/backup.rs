@@ -90,7 +90,7 @@ fn a_backup_under_load_is_restored_into_a_new_cluster_of_another_size() {
     let twice = run_offline(&[&restore[..], &[text(&data)]].concat()).assert_failure();
     assert!(twice.stderr.contains("is a node already"), "{}", twice.stderr);
     first.restart();
-    // The file with the keys that encrypt secrets is in no backup.
+    // Without the recovery key, only the stored secrets are lost.
     let refused = signed.call(first.host(), "DescribeRepositories", &serde_json::json!({}));
     assert_eq!(error_type(&refused), "400 UnrecognizedClientException");
     assert!(refused.text().contains("secrets.keys"), "{}", refused.text());
@@ -146,7 +146,7 @@ pub(crate) fn serve(data: &Path, arguments: &[&str]) -> CommandResult {
     run_command(&mut command, b"", Duration::from_secs(120)).expect("it ends")
 }
 
-/// Checks what `shoal backup restore` says about wrong directories and a missing file of keys.
+/// Checks what `shoal backup restore` says about wrong directories and a missing recovery key.
 fn assert_restore_explains(file: &Path, blobs: &Path, data: &Path) {
     let restore = |blobs: &Path, data: &Path| {
         run_offline(&["backup", "restore", text(file), "--blobs", text(blobs), "--data-dir", text(data)])
@@ -157,8 +157,8 @@ fn assert_restore_explains(file: &Path, blobs: &Path, data: &Path) {
     let without_blobs = restore(blobs.parent().expect("a folder"), data).assert_failure();
     assert!(without_blobs.stderr.contains("contains none of the backup"), "{}", without_blobs.stderr);
     // After the mistake, the same data directory can be used.
-    let restored = restore(blobs, data).assert_success().text();
-    assert!(restored.contains("do not work without the file secrets.keys"), "{restored}");
+    let restored = restore(blobs, data).assert_success().stderr;
+    assert!(restored.contains("do not work without the recovery key"), "{restored}");
 }
 
 #[test]
@@ -226,6 +226,7 @@ fn a_backup_needs_a_login() {
     for path in ["/api/v1/backup".to_owned(), format!("/api/v1/backup/blobs/{digest}")] {
         server.anonymous().get(&path).send().assert_status(401);
     }
+    server.anonymous().post("/api/v1/backup/recovery-key").body("{}").send().assert_status(401);
     server.root().get("/api/v1/backup/blobs/hello").send().assert_status(400);
     let unknown = format!("/api/v1/backup/blobs/{}", sha256(b"nothing"));
     server.root().get(unknown).send().assert_status(404);

@@ -140,6 +140,7 @@ fn a_schedule_that_cannot_work_is_refused() {
         ("/backups --every 1s", "60 seconds apart"),
         ("/backups --node 0123456789abcdef", "no such node"),
         ("/backups --credential vault", "needs no credential"),
+        ("/backups --recovery-key-file /dev/null", "not a recovery key"),
         ("https://registry.example/a --credential vault", "no such credential"),
     ] {
         let command: Vec<&str> = ["backup", "schedule"].into_iter().chain(arguments.split(' ')).collect();

@@ -37,7 +37,7 @@ fn write(file: &Path, frames: &[Frame]) {
 }
 
 #[test]
-fn a_contradictory_backup_is_refused_with_a_list() {
+fn a_contradictory_backup_and_one_of_a_newer_level_are_refused() {
     let mut cluster = Cluster::start(1);
     let image = cluster.nodes[0].root().push_image("team/app", "v1");
     let dir = tempfile::tempdir().expect("a directory");
@@ -64,9 +64,21 @@ fn a_contradictory_backup_is_refused_with_a_list() {
         }
         assert!(!data.exists(), "{problem}");
     }
-    // The images of such a backup can still be pushed.
-    let restored =
-        cluster.run_shoal(&["backup", "restore-repository", text(&bad), "team/app", "--blobs", text(&blobs)]);
+    let (newer, mut of_newer_release) = (dir.path().join("newer"), whole.clone());
+    let Frame::Head(head) = &mut of_newer_release[0] else { panic!("no head") };
+    assert_eq!(head.level, cluster_core::format_level::NEXT);
+    head.level += 1;
+    write(&newer, &of_newer_release);
+    for command in [
+        &["backup", "verify", text(&newer)][..],
+        &["backup", "restore", text(&newer), "--data-dir", text(&data)],
+        &["backup", "restore-repository", text(&newer), "team/app"],
+    ] {
+        let refused = run_offline(command).assert_failure().stderr;
+        assert!(refused.contains("use the release that wrote it") && !data.exists(), "{refused}");
+    }
+    // The images of a contradictory backup can still be pushed.
+    let restored = cluster.run_shoal(&["backup", "restore-repository", text(&bad), "team/app"]);
     let said = String::from_utf8_lossy(&restored.stderr).into_owned();
     assert!(restored.status.success() && said.contains("contradicts itself"), "{said}");
 }

@@ -28,6 +28,10 @@ fn wait_for_health(node: &Server, shown: &str) {
     });
 }
 
+fn printed_key(said: &str) -> String {
+    said.lines().find(|line| line.starts_with("shoal-recovery1.")).expect("a recovery key").to_owned()
+}
+
 #[test]
 fn a_restored_cluster_waits_until_it_is_told_to_replace_the_old_one() {
     let (mut old, other) = (Server::start(with_loopback()), Server::start(ServerOptions::default()));
@@ -45,15 +49,17 @@ fn a_restored_cluster_waits_until_it_is_told_to_replace_the_old_one() {
         "job pause webhook/000000000000/local/muted".to_owned(),
         "lifecycle set team/app --keep-last 9".to_owned(),
         "job run export/000000000000/local/out --wait --fail".to_owned(),
-        format!("backup schedule {home} --keep 28 --node {}", old.id()),
-        format!("backup save {home}/saved --blobs {home}/blobs"),
     ] {
         root.say(&line);
     }
+    let key = root.file(
+        "recovery.key",
+        &printed_key(&root.say(&format!("backup schedule {home} --keep 28 --node {}", old.id()))),
+    );
+    root.say(&format!("backup save {home}/saved"));
     old.kill();
-    let said = root.say(&format!("backup restore {home}/saved --blobs {home}/blobs --data-dir {home}/data"));
-    std::fs::copy(old.data_dir().join("secrets.keys"), root.home().join("data/secrets.keys"))
-        .expect("the keys");
+    let said =
+        root.say(&format!("backup restore {home}/saved --recovery-key-file {key} --data-dir {home}/data"));
     let node = Server::start(ServerOptions { data: Some(root.home().join("data")), ..with_loopback() });
     let new = TestUser::root_of(&node);
     new.say("image delete team/app:v1 --yes");
@@ -110,4 +116,55 @@ fn a_restore_without_a_blob_fails_and_so_does_the_health_of_its_cluster() {
     let node =
         Server::start(ServerOptions { data: Some(root.home().join("data")), ..ServerOptions::default() });
     wait_for_health(&node, "Failing");
+}
+
+#[test]
+fn blobs_that_were_left_out_are_named_and_lost_ones_are_an_error() {
+    let node = Server::start(ServerOptions::default());
+    let root = TestUser::root_of(&node);
+    let home = root.home().display();
+    root.say(&format!("backup save {home}/empty"));
+    root.say(&format!("backup verify {home}/empty"));
+    node.root().push_image("team/app", "v1");
+    root.say(&format!("backup save {home}/metadata --no-blobs"));
+    assert!(!root.home().join("blobs").exists());
+    root.say(&format!("backup save {home}/whole"));
+    std::fs::rename(root.home().join("blobs"), root.home().join("moved")).expect("moved");
+    let refusal = |line: String| root.refused(&Vec::from_iter(line.split(' '))).1;
+    for command in ["verify".to_owned(), format!("restore --data-dir {home}/data")] {
+        assert_has(&refusal(format!("backup {command} {home}/whole")), "there is no directory");
+        assert!(!root.home().join("data").exists());
+        assert_has(&root.say(&format!("backup {command} {home}/metadata")), "was saved with --no-blobs");
+    }
+    assert_has(&root.say(&format!("backup verify {home}/whole --no-blobs")), "only the metadata");
+    assert_has(&root.say(&format!("backup verify {home}/whole --blobs {home}/moved")), "the backup is whole");
+}
+
+#[test]
+fn a_lost_recovery_key_costs_no_image_and_can_be_replaced() {
+    let old = Server::start(ServerOptions::default());
+    let (root, image) = (TestUser::root_of(&old), old.root().push_image("team/app", "v1"));
+    let home = root.home().display();
+    // A failed backup has shown the key that it made.
+    let failed = root.run(&["backup", "save", &format!("{home}/no-folder/saved"), "--json"]);
+    assert_eq!(failed.status.code(), Some(1));
+    let first = root.file("first.key", &printed_key(&String::from_utf8_lossy(&failed.stderr)));
+    let saved: Value =
+        root.say(&format!("backup save {home}/saved --new-recovery-key --json")).parse().expect("JSON");
+    let second = root.file("second.key", saved["recovery_key"].as_str().expect("a recovery key"));
+    root.say(&format!("backup verify {home}/saved --recovery-key-file {second}"));
+    let restore = format!("backup restore {home}/saved --data-dir {home}/data");
+    let wrong = format!("{restore} --recovery-key-file {first}");
+    assert_has(&root.refused(&Vec::from_iter(wrong.split(' '))).1, "leave out --recovery-key-file");
+    assert_has(&root.say(&restore), "without the recovery key");
+
+    let node =
+        Server::start(ServerOptions { data: Some(root.home().join("data")), ..ServerOptions::default() });
+    let layer = format!("/v2/team/app/blobs/{}", tests::content::sha256(&image.layer));
+    assert_eq!(node.root().get(layer).send().body, image.layer);
+    let new = TestUser::root_of(&node);
+    assert!(!new.say("encryption-key list").contains("MISSING"));
+    let third = printed_key(&new.say(&format!("backup save {home}/saved")));
+    assert_has(&new.say(&format!("backup schedule {home}")), "has printed before");
+    assert_ne!(printed_key(&new.say("backup update --new-recovery-key")), third);
 }

@@ -1,5 +1,6 @@
 //! Tests the data of format level 9.
 
+use tests::advice::follow_advice;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, free_port, run_shoal};
 use tests::file_search::{is_in_files, password_hashes};
 use tests::http::Client;
@@ -20,6 +21,13 @@ fn a_new_node_receives_the_state() {
 #[test]
 fn a_backup_is_restored() {
     crate::first_release::restore_backup(LEVEL_9, true);
+}
+
+#[test]
+fn a_stored_schedule_without_a_recovery_key_is_a_problem_until_it_gets_one() {
+    let directory = unpack(LEVEL_9, "data");
+    let server = start(Some(directory.path().join("data")), &[]);
+    assert!(follow_advice(&server, "no-recovery-key").contains("shoal-recovery1."));
 }
 
 #[test]

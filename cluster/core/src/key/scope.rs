@@ -54,8 +54,8 @@ pub(crate) fn scope(key: &[u8]) -> KeyScope<'_> {
 /// certificate authority, whose replacement an edge must notice, and providers, whose keys it needs without a link.
 fn is_for_all_nodes(document: Option<u8>) -> bool {
     use RegistryDocument::{
-        Backfill, Backup, Bucket, Credential, DeadLetter, DeletionCount, Export, Exported, Imported, Scanner,
-        SigningKey, TagWatch, Vulndb, Webhook,
+        Backfill, Backup, Bucket, Credential, DeadLetter, DeletionCount, Export, Exported, Imported,
+        RecoveryKey, Scanner, SigningKey, TagWatch, Vulndb, Webhook,
     };
     let hidden = [
         Backfill,
@@ -66,6 +66,7 @@ fn is_for_all_nodes(document: Option<u8>) -> bool {
         Export,
         Exported,
         Imported,
+        RecoveryKey,
         Scanner,
         SigningKey,
         Vulndb,

@@ -103,10 +103,13 @@ pub enum RegistryDocument {
     /// Rule that makes tags immutable, one for each repository pattern. Since
     /// [`crate::format_level::PATTERN_PROTECTIONS`].
     ImmutableTags,
+    /// Recovery key of the backups that operators download. Only in the cluster's default registry, since
+    /// [`crate::format_level::NEXT`].
+    RecoveryKey,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -140,6 +143,7 @@ impl RegistryDocument {
         Self::DeletionCount,
         Self::RetiredKey,
         Self::ImmutableTags,
+        Self::RecoveryKey,
     ];
 
     /// Returns the number of the kind in keys and messages.
@@ -161,6 +165,7 @@ impl RegistryDocument {
             Self::Recall | Self::TagWatch | Self::DeletionCount => format_level::RECALLS,
             Self::RetiredKey => format_level::RETIRED_KEYS,
             Self::ImmutableTags => format_level::PATTERN_PROTECTIONS,
+            Self::RecoveryKey => format_level::NEXT,
             _ => format_level::OLDEST,
         }
     }

@@ -120,15 +120,18 @@ pub fn from_home_bucket(
         let copies = Copies::default().with_bucket(!record.copies.are_all_lost());
         return Ok(BlobRecord { copies, ..record }.encode());
     }
-    let of_bucket =
-        |registry| key::registry_document(&registry, RegistryDocument::Bucket, &DocumentId::singleton());
-    if key.starts_with(key::REGISTRY_DOCUMENTS)
-        && key::parse_document_registry(key).map(of_bucket).as_deref() == Some(key)
-    {
+    if is_singleton(key, RegistryDocument::Bucket) {
         let record = DocumentRecord::decode(&value).map_err(damaged)?;
         return Ok(DocumentRecord { text: relocate(record.text), ..record }.encode());
     }
     Ok(value)
+}
+
+/// Whether this is the key of a registry's only document of this kind.
+pub fn is_singleton(key: &[u8], kind: RegistryDocument) -> bool {
+    let of_registry = |registry| key::registry_document(&registry, kind, &DocumentId::singleton());
+    key.starts_with(key::REGISTRY_DOCUMENTS)
+        && key::parse_document_registry(key).map(of_registry).as_deref() == Some(key)
 }
 
 /// Returns the digest of the blob whose record this is, if the bucket has it.

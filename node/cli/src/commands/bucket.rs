@@ -48,7 +48,7 @@ pub enum Command {
     },
     /// Let this cluster write to its bucket, after a restore or after the bucket was emptied. Any other cluster stops that
     TakeOver {
-        /// File with the recovery key of the bucket, if the cluster was restored without secrets.keys
+        /// File with the recovery key of the bucket, if the cluster was restored without its stored secrets
         #[arg(long, value_name = "FILE")]
         recovery_key_file: Option<PathBuf>,
         #[command(flatten)]

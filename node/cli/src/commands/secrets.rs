@@ -47,7 +47,8 @@ fn table(keys: &EncryptionKeys) -> String {
         vec![key.key.clone(), key.access_keys.to_string(), state.to_owned(), describe(&key.secrets)]
     };
     let advice = "\nPut the lines of the missing keys at the top of secrets.keys in the data directory of a full node, and \
-        restart it. Keep the lines that are there. Or set these secrets anew.\n";
+        restart it. Keep the lines that are there. `shoal backup restore --recovery-key-file` writes the old secrets.keys \
+        into its new directory. Or set these secrets anew.\n";
     let advice = if keys.keys.iter().any(|key| key.is_missing) { advice } else { "" };
     columns(&["KEY", "ACCESS KEYS", "STATE", "SECRETS"], keys.keys.iter().map(row)) + advice
 }

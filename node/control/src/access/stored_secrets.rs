@@ -36,7 +36,9 @@ enum Form {
 
 /// Returns where the secrets of a kind are. There is no default, so that a new kind has to say it.
 fn members(kind: SecretKind) -> Vec<Member> {
-    use RegistryDocument::{Backup, Bucket, Certificate, Credential, Provider, SigningKey, Webhook};
+    use RegistryDocument::{
+        Backup, Bucket, Certificate, Credential, Provider, RecoveryKey, SigningKey, Webhook,
+    };
     let (form, members): (Form, &[(RegistryDocument, &str)]) = match kind {
         // They have records of their own.
         SecretKind::AccessKey => return Vec::new(),
@@ -50,9 +52,14 @@ fn members(kind: SecretKind) -> Vec<Member> {
             Form::Base64,
             &[(Certificate, "/key"), (Certificate, "/credentials"), (Certificate, "/certificate/key")],
         ),
-        SecretKind::RecoveryKey => {
-            (Form::Text, &[(Backup, "/encrypted_recovery_key"), (Bucket, "/encrypted_recovery_key")])
-        }
+        SecretKind::RecoveryKey => (
+            Form::Text,
+            &[
+                (Backup, "/encrypted_recovery_key"),
+                (Bucket, "/encrypted_recovery_key"),
+                (RecoveryKey, "/encrypted_recovery_key"),
+            ],
+        ),
     };
     members.iter().map(|&(document, pointer)| Member { document, pointer, form }).collect()
 }
@@ -142,6 +149,9 @@ impl StoredSecret {
             }
             Location::Document(_, _, Member { document: RegistryDocument::Backup, .. }) => {
                 format!("{kind} of the backups")
+            }
+            Location::Document(_, _, Member { document: RegistryDocument::RecoveryKey, .. }) => {
+                format!("{kind} of the saved backups")
             }
             Location::Document(registry, id, _) => format!("{kind} {id} of {registry}"),
         }

@@ -109,9 +109,8 @@ mod tests {
                 index: 1,
                 term: 1,
                 time_ms: now_ms,
-                release: String::new(),
-                is_in_home_bucket: false,
                 ancestry: ancestry.clone(),
+                ..BackupHeader::default()
             });
             ancestry
         }

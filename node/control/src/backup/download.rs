@@ -10,11 +10,15 @@ use cluster_core::access::Action;
 use cluster_core::state;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use macros::boxed;
+use proto::admin::backup::DownloadQuery;
+use proto::backup::BackupHeader;
 use proto::digest::Digest;
+use proto::encrypted_backup::EncryptedKeys;
 use runtime::telemetry::log::error_chain;
 use store::fetch::{fetched_bytes, open_blob_once};
 use store::{OpenBlob, RegistryError};
 
+use super::recovery_key;
 use super::state_export::StateExport;
 use crate::{Control, Error, Result};
 
@@ -23,16 +27,21 @@ const CHUNK_SIZE: usize = 1 << 20;
 
 /// Returns everything that was acknowledged before the call, as of one log entry.
 #[boxed]
-pub async fn state(control: &Control, actor: &Actor) -> Result<BoxStream<'static, io::Result<Bytes>>> {
+pub async fn state(
+    control: &Control,
+    actor: &Actor,
+    query: DownloadQuery,
+) -> Result<BoxStream<'static, io::Result<Bytes>>> {
     actor.for_download().require_on_cluster(Action::ManageCluster)?;
+    // An edge has neither the encryption keys nor the settings with secrets.
+    control.refuse_on_edge()?;
     let reader = control.metadata.read().await?;
-    let node = state::node::node(&reader, control.this_node())?;
-    if node.is_some_and(|node| !node.repositories.is_empty()) {
-        return Err(Error::conflict(
-            "this edge has only some repositories: request the backup from another node",
-        ));
+    let mut header = BackupHeader { is_without_blobs: query.no_blobs, ..StateExport::header(&reader)? };
+    if let Some(key) = recovery_key::for_download(control).await? {
+        header.encrypted_keys =
+            Some(EncryptedKeys::new(recovery_key::encryptor(&control.store, &key).await?));
     }
-    let (header, export) = StateExport::new(reader)?;
+    let export = StateExport::new(reader, &header);
     tracing::info!(index = header.index, "backup started");
     let chunks = stream::unfold(Some(export), |export| async move {
         let mut export = export?;

@@ -9,6 +9,7 @@ pub mod download;
 mod expiry;
 pub(crate) mod names;
 pub(crate) mod place;
+pub mod recovery_key;
 mod remote;
 pub mod resume;
 mod retention;
@@ -27,7 +28,7 @@ use copies::service::CopyError;
 use futures::StreamExt as _;
 use peer::exchange::FetchError;
 use proto::admin::backup::{BackupSchedule, LastBackup, StoredBackupSchedule};
-use proto::backup::Ancestry;
+use proto::backup::{Ancestry, BackupHeader};
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
 use runtime::telemetry::log::error_chain;
@@ -38,7 +39,7 @@ pub(crate) use crate::job_run::error::RESTORED_SCHEDULE;
 use crate::job_run::progress::{JobProgress, JobResult};
 use names::backup_name;
 pub use schedule::{CurrentSchedule, assignee, due_request};
-pub use state_export::StateExport;
+pub(crate) use state_export::StateExport;
 use target::{Target, Unfinished};
 
 /// Blobs that are copied at the same time.
@@ -119,7 +120,7 @@ async fn attempt(
             listing.spare_last_good(&ancestry, &names, expired(schedule.keep as usize + 1)).await?;
         expired_after = expired(schedule.keep as usize).into_iter().map(str::to_owned).collect::<Vec<_>>();
     }
-    let (blobs, time_ms, export) = read_state(store, ancestry).await?;
+    let (blobs, time_ms, export) = read_state(store, &target, ancestry).await?;
     // A run that has failed may have left blobs that the cluster has deleted since.
     if (!expired_before.is_empty() || job.failures > 0)
         && let Err(error) = target.prune(store, &expired_before, ("", &blobs), None).await
@@ -159,14 +160,17 @@ async fn attempt(
 /// Returns the blobs of the present state, its time, and its backup file.
 async fn read_state(
     store: &Store,
+    target: &Target,
     ancestry: Ancestry,
 ) -> Result<(Vec<BlobCopy>, u64, StateExport), JobError> {
     let reader = store.metadata().read().await?;
-    let begin = move || {
+    let read = move || {
         let blobs = state::blob::select(&reader, |digest, record| Some(record.to_copy(digest)))?;
-        StateExport::in_line(reader, ancestry, false).map(|(header, export)| (blobs, header.time_ms, export))
+        StateExport::header(&reader).map(|header| (blobs, header, reader))
     };
-    Ok(tokio::task::spawn_blocking(begin).await.map_err(|_| RegistryError::Unexpected)??)
+    let (blobs, header, reader) =
+        tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)??;
+    Ok((blobs, header.time_ms, target.export(store, reader, BackupHeader { ancestry, ..header }).await?))
 }
 
 /// Returns the blobs that the target has now. `None`: the backup has to begin again.

@@ -4,11 +4,11 @@ use blobs::{BlobCopy, Reader};
 use bytes::Bytes;
 use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
 use proto::backup_artifact::{
-    BLOBS_TYPE, EMPTY_CONFIG, MANIFEST_TYPE, MAX_LAYERS, STATE_TYPE, index, manifest, sized,
+    BLOBS_TYPE, EMPTY_CONFIG, MANIFEST_TYPE, MAX_LAYERS, STATE_TYPE, index, manifest, part_tag, sized,
 };
 use proto::bundle::SizedDigest;
 use proto::manifest::OCI_INDEX;
-use proto::name::{Reference, RepositoryName, Tag};
+use proto::name::{Reference, RepositoryName};
 use store::RegistryError;
 use store::outbound::LocalLayer;
 
@@ -69,29 +69,25 @@ impl BackupRepository {
     /// Stores the manifests and the tags of the backup, after all blobs.
     pub(super) async fn finish(&self, name: &str, blobs: &[SizedDigest]) -> Result<(), JobError> {
         self.put_bytes(EMPTY_CONFIG.to_vec()).await?;
-        let parts = |kind, layers: &[SizedDigest]| -> Vec<_> {
-            layers.chunks(MAX_LAYERS).map(|layers| (kind, manifest(kind, layers))).collect()
-        };
+        let state = self.state.chunks(MAX_LAYERS).map(|layers| (STATE_TYPE, layers));
+        let parts: Vec<_> =
+            state.chain(blobs.chunks(MAX_LAYERS).map(|layers| (BLOBS_TYPE, layers))).collect();
         let mut listed = Vec::new();
-        for (kind, content) in [parts(STATE_TYPE, &self.state), parts(BLOBS_TYPE, blobs)].concat() {
-            let part = sized(&content);
-            self.put_manifest(&Reference::Digest(part.digest), MANIFEST_TYPE, content).await?;
-            listed.push((kind, part));
+        for (kind, layers) in parts {
+            let tag = part_tag(name, listed.len());
+            let content = manifest(&tag, kind, layers);
+            listed.push((kind, sized(&content)));
+            self.put_manifest(&tag, MANIFEST_TYPE, content).await?;
         }
         let index = index(&listed);
         for tag in [name, LATEST] {
-            let tag: Tag = tag.parse().map_err(|_| RegistryError::Unexpected)?;
-            self.put_manifest(&Reference::Tag(tag), OCI_INDEX, index.clone()).await?;
+            self.put_manifest(tag, OCI_INDEX, index.clone()).await?;
         }
         Ok(())
     }
 
-    async fn put_manifest(
-        &self,
-        reference: &Reference,
-        media_type: &str,
-        content: Vec<u8>,
-    ) -> Result<(), JobError> {
-        Ok(self.registry.put_manifest(&self.name, reference, media_type, content.into(), None).await?)
+    async fn put_manifest(&self, tag: &str, media_type: &str, content: Vec<u8>) -> Result<(), JobError> {
+        let reference = Reference::Tag(tag.parse().map_err(|_| RegistryError::Unexpected)?);
+        Ok(self.registry.put_manifest(&self.name, &reference, media_type, content.into(), None).await?)
     }
 }

@@ -63,7 +63,7 @@ pub async fn resume(control: &Control, actor: &Actor, mode: Mode) -> Result<Resu
             control,
             actor,
             mode,
-            BackupScheduleRequest { schedule, take_over, recovery_key: None },
+            BackupScheduleRequest { schedule, take_over, recovery_key: None, new_recovery_key: false },
         )
         .await
         {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use proto::backup::Frame;
 use proto::backup_file::BackupReader;
 use proto::digest::Digest;
+use proto::encrypted_backup::is_encrypted;
 
 use super::names::is_scheduled_name;
 
@@ -73,7 +74,8 @@ fn needed_blobs(dir: &Path) -> io::Result<BTreeSet<Digest>> {
     for path in files(dir, 1)? {
         let mut start = Vec::new();
         File::open(&path)?.take(MAGIC.len() as u64).read_to_end(&mut start)?;
-        if start != MAGIC {
+        // `shoal backup fetch` writes encrypted ones, which fail below.
+        if start != MAGIC && !is_encrypted(&start) {
             continue;
         }
         let visit = |frame: &Frame| {
@@ -128,16 +130,7 @@ mod tests {
     }
 
     fn write_backup(path: &Path, blobs: &[&str]) {
-        let header = BackupHeader {
-            cluster_id: "a".into(),
-            index: 1,
-            term: 1,
-            time_ms: 1,
-            release: "1".into(),
-            is_in_home_bucket: false,
-            ancestry: Default::default(),
-        };
-        let mut encoder = Encoder::new(&header);
+        let mut encoder = Encoder::new(&BackupHeader::default());
         for blob in blobs {
             encoder.blob(&ReferencedBlob {
                 digest: digest(blob).to_string(),
@@ -191,6 +184,8 @@ mod tests {
         fs::write(path("mine"), b"shoal-backup 1\n").expect("written");
         write_backup(&path("2026-01-03T00-00-00Z.backup"), &[]);
         delete_expired(dir.path(), &["2026-01-02T00-00-00Z".to_owned()]).expect_err("a damaged backup");
+        fs::write(path("mine"), b"shoal-encrypted-backup 1\n").expect("written");
+        delete_expired(dir.path(), &["2026-01-02T00-00-00Z".to_owned()]).expect_err("an encrypted backup");
         assert!(blob("new").exists());
     }
 }

@@ -12,9 +12,11 @@ use proto::admin::backup::{
     MIN_INTERVAL_SECONDS, StoredBackupSchedule,
 };
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
+use proto::encrypted_backup::RecoveryKey;
 use proto::settings::DocumentId;
 
-use crate::backup::bucket::setup::{self, Setup};
+use crate::backup::bucket::setup::{self, PreparedBucket, Setup};
+use crate::backup::recovery_key::{self, ChosenKey};
 use crate::backup::{CurrentSchedule, RESTORED_SCHEDULE, expiry};
 use crate::documents::{Edit, Fields, Format, Mode, Setting, field, retry, take_input};
 use crate::integrations::check_credential;
@@ -55,7 +57,7 @@ pub async fn set(
     .await
 }
 
-/// Like [`set`]. The changes may also have `take_over` and `recovery_key`.
+/// Like [`set`]. The changes may also have `take_over`, `recovery_key` and `new_recovery_key`.
 #[boxed]
 pub async fn update(
     control: &Control,
@@ -67,6 +69,7 @@ pub async fn update(
     control.refuse_on_edge()?;
     let take_over = take_input(&mut update, "take_over")?.unwrap_or(false);
     let recovery_key = take_input(&mut update, "recovery_key")?;
+    let new_recovery_key = take_input(&mut update, "new_recovery_key")?.unwrap_or(false);
     let (documents, id) =
         (control.documents(actor, control.default_registry()).in_mode(mode), DocumentId::singleton());
     retry(|| async {
@@ -84,7 +87,12 @@ pub async fn update(
             control,
             mode,
             &edit,
-            BackupScheduleRequest { schedule, take_over, recovery_key: recovery_key.clone() },
+            BackupScheduleRequest {
+                schedule,
+                take_over,
+                recovery_key: recovery_key.clone(),
+                new_recovery_key,
+            },
         )
         .await
     })
@@ -106,31 +114,10 @@ async fn store(
         }
         check(control, &reader, &request)?
     };
-    let mut bucket = None;
     if let BackupTarget::Bucket(url) = &target {
         request.schedule.target = url.to_string();
-        // This writes to the bucket.
-        if mode == Mode::Store {
-            let stored_key = before.and_then(|before| {
-                Some((
-                    before.encrypted_recovery_key.as_ref()?,
-                    before.schedule.has_same_target(&request.schedule),
-                ))
-            });
-            let (location, given_key) = (&request.schedule.bucket(), request.recovery_key.as_deref());
-            let setup = Setup {
-                location,
-                is_home: false,
-                take_over: request.take_over,
-                given_key,
-                stored_key,
-                replaces_key: false,
-            };
-            bucket = Some(setup::prepare(control, &setup).await?);
-        } else if let Some(key) = &request.recovery_key {
-            setup::accept_key(control, &request.schedule.bucket(), key).await?;
-        }
     }
+    let key = prepare(control, mode, &target, &request, before).await?;
     let schedule = request.schedule;
     let same = before.filter(|before| before.schedule.has_same_target(&schedule));
     let deletion = expiry::note(control, &target, &schedule, same.map(|same| same.schedule.keep)).await;
@@ -139,7 +126,7 @@ async fn store(
         last: same.filter(|same| same.cluster_id == cluster_id).and_then(|same| same.last.clone()),
         cluster_id,
         schedule: schedule.clone(),
-        encrypted_recovery_key: bucket.as_ref().map(|bucket| bucket.encrypted_key.clone()),
+        encrypted_recovery_key: key.as_ref().map(|key| key.encrypted.clone()),
         ancestry: same.map(|same| same.ancestry.clone()).unwrap_or_default(),
     };
     let mut difference = edit.store(stored).await?.difference;
@@ -150,7 +137,10 @@ async fn store(
             .notes
             .push("this cluster takes the target over from the one that it was restored from".to_owned());
     }
-    let (new_key, notes) = bucket.map(|bucket| (bucket.new_key, bucket.notes)).unwrap_or_default();
+    if request.new_recovery_key && mode == Mode::DryRun {
+        difference.notes.push("this makes a new recovery key".to_owned());
+    }
+    let (new_key, notes) = key.map(|key| (key.new, key.notes)).unwrap_or_default();
     let status = match start_backup(control, before.filter(|_| mode == Mode::Store)).await {
         Ok(status) => status,
         // The key is stored, and no other response has it.
@@ -162,6 +152,45 @@ async fn store(
     };
     let result = BackupScheduleResponse { status, recovery_key: new_key.map(|key| key.reveal()), notes };
     Ok(Changed { result, difference })
+}
+
+/// Chooses the recovery key. Also tests a bucket, and makes this cluster its owner. `None` in a dry run, which only checks
+/// a given key.
+async fn prepare(
+    control: &Control,
+    mode: Mode,
+    target: &BackupTarget,
+    request: &BackupScheduleRequest,
+    before: Option<&StoredBackupSchedule>,
+) -> Result<Option<ChosenKey>> {
+    let present = before.and_then(|before| before.encrypted_recovery_key.as_ref());
+    let (location, given_key) = (&request.schedule.bucket(), request.recovery_key.as_deref());
+    let given = given_key.map(str::parse::<RecoveryKey>).transpose().map_err(Error::invalid)?;
+    let is_bucket = matches!(target, BackupTarget::Bucket(_));
+    if mode == Mode::DryRun {
+        if let Some(key) = given_key.filter(|_| is_bucket) {
+            setup::accept_key(control, location, key).await?;
+        }
+        return Ok(None);
+    }
+    if is_bucket {
+        let is_same_target = before.is_some_and(|before| before.schedule.has_same_target(&request.schedule));
+        let setup = Setup {
+            location,
+            is_home: false,
+            take_over: request.take_over,
+            given_key,
+            stored_key: present.map(|present| (present, is_same_target)),
+            replaces_key: request.new_recovery_key,
+        };
+        let PreparedBucket { encrypted_key, new_key, notes, .. } = setup::prepare(control, &setup).await?;
+        return Ok(Some(ChosenKey { encrypted: encrypted_key, new: new_key, notes }));
+    }
+    let Some(given) = given else {
+        return recovery_key::choose(control, present, request.new_recovery_key).await.map(Some);
+    };
+    let encrypted = recovery_key::encrypt(&control.store, &given).await?;
+    Ok(Some(ChosenKey { encrypted, new: None, notes: Vec::new() }))
 }
 
 /// Starts a backup after the schedule `before` was replaced.
@@ -199,6 +228,7 @@ pub async fn remove(control: &Control, actor: &Actor) -> Result<BackupStatus> {
 
 /// Fails if the schedule could never work. Returns its target.
 fn check(control: &Control, reader: &StateReader, request: &BackupScheduleRequest) -> Result<BackupTarget> {
+    control.refuse_on_edge()?;
     let schedule = &request.schedule;
     if schedule.interval_seconds < MIN_INTERVAL_SECONDS {
         return Err(Error::Invalid(format!(
@@ -207,6 +237,9 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
     }
     if schedule.keep == 0 {
         return Err(Error::invalid("at least one backup must stay: choose 1 or more"));
+    }
+    if request.new_recovery_key && request.recovery_key.is_some() {
+        return Err(Error::invalid("give either --new-recovery-key or --recovery-key-file"));
     }
     if !has_node(reader, schedule)? {
         return Err(Error::NotFound(NO_NODE));
@@ -217,10 +250,9 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
         || schedule.bucket_region.is_some()
         || schedule.machine_role
         || schedule.virtual_hosted
-        || request.take_over
-        || request.recovery_key.is_some();
+        || request.take_over;
     match &target {
-        BackupTarget::Bucket(_) => check_bucket(control, reader, schedule)?,
+        BackupTarget::Bucket(_) => setup::check_location(control, reader, &schedule.bucket())?,
         _ if has_bucket_options => {
             return Err(Error::invalid(
                 "the target is no bucket such as s3://acme-backups/shoal: correct it, or leave out the options for \
@@ -236,13 +268,6 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
         }
     }
     Ok(target)
-}
-
-fn check_bucket(control: &Control, reader: &StateReader, schedule: &BackupSchedule) -> Result<()> {
-    if control.is_edge() {
-        return Err(Error::at_edge());
-    }
-    setup::check_location(control, reader, &schedule.bucket())
 }
 
 /// Returns whether the schedule names an active full node, or no node at all.

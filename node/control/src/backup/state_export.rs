@@ -4,8 +4,9 @@ use cluster::{StateReader, StorageError};
 use cluster_core::record::{BlobRecord, format_cluster_id};
 use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{key_after, read_chunk};
-use proto::backup::{Ancestry, BackupHeader, Encoder, ReferencedBlob};
+use proto::backup::{BackupHeader, Encoder, ReferencedBlob};
 use proto::digest::Digest;
+use proto::encrypted_backup::Encryptor;
 use store::RegistryError;
 
 use crate::job_run::error::JobError;
@@ -20,9 +21,10 @@ const END_OF_KEYS: &[u8] = &[0xff];
 const LOCAL_KEY_PREFIX: u8 = 0;
 
 /// Backup file that is being encoded.
-pub struct StateExport {
+pub(crate) struct StateExport {
     reader: StateReader,
     encoder: Encoder,
+    encryptor: Option<Encryptor>,
     step: Step,
 }
 
@@ -36,34 +38,32 @@ enum Step {
 }
 
 impl StateExport {
-    /// Starts a backup of the state in `reader`. Also returns the header of the backup.
-    pub fn new(reader: StateReader) -> Result<(BackupHeader, Self), StateError<StorageError>> {
-        Self::in_line(reader, Ancestry::default(), false)
-    }
-
-    /// Like [`Self::new`], for a place in which the cluster keeps its line of backups.
-    pub(crate) fn in_line(
-        reader: StateReader,
-        ancestry: Ancestry,
-        is_in_home_bucket: bool,
-    ) -> Result<(BackupHeader, Self), StateError<StorageError>> {
-        let position = cluster::position(&reader).map_err(StateError::View)?;
-        let cluster_id = state::cluster::cluster(&reader)?.map_or([0; 16], |cluster| cluster.cluster_id);
-        let header = BackupHeader {
+    /// Returns the header for the state in `reader`, without the members that depend on the target.
+    pub(crate) fn header(reader: &StateReader) -> Result<BackupHeader, StateError<StorageError>> {
+        let position = cluster::position(reader).map_err(StateError::View)?;
+        let cluster_id = state::cluster::cluster(reader)?.map_or([0; 16], |cluster| cluster.cluster_id);
+        Ok(BackupHeader {
             cluster_id: format_cluster_id(cluster_id),
             index: position.index,
             term: position.term,
-            time_ms: state::log_time(&reader)?,
+            time_ms: state::log_time(reader)?,
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            is_in_home_bucket,
-            ancestry,
-        };
-        let encoder = Encoder::new(&header);
-        Ok((header, Self { reader, encoder, step: Step::Blobs(None) }))
+            level: state::node::level(reader)?,
+            ..BackupHeader::default()
+        })
     }
 
-    /// Returns the next chunk, or `None` after the last one. Blocks.
-    pub fn next_chunk(&mut self) -> StateResult<Option<Vec<u8>>, StateReader> {
+    pub(crate) fn new(reader: StateReader, header: &BackupHeader) -> Self {
+        Self { reader, encoder: Encoder::new(header), encryptor: None, step: Step::Blobs(None) }
+    }
+
+    /// Encrypts the whole file. Call it before the first chunk.
+    pub(super) fn encrypted(self, encryptor: Encryptor) -> Self {
+        Self { encryptor: Some(encryptor), ..self }
+    }
+
+    /// Returns the next chunk, which may be empty, or `None` after the last one. Blocks.
+    pub(super) fn next_chunk(&mut self) -> StateResult<Option<Vec<u8>>, StateReader> {
         self.step = match std::mem::replace(&mut self.step, Step::Done) {
             Step::Blobs(after) => {
                 let page = state::blob::blobs(&self.reader, after.as_ref(), BLOBS_PER_CHUNK)?;
@@ -88,9 +88,13 @@ impl StateExport {
                     }
                 }
             }
-            Step::Done => return Ok(None),
+            Step::Done => return Ok(self.encryptor.take().map(Encryptor::finish)),
         };
-        Ok(Some(self.encoder.take()))
+        let chunk = self.encoder.take();
+        Ok(Some(match &mut self.encryptor {
+            Some(encryptor) => encryptor.push(&chunk),
+            None => chunk,
+        }))
     }
 
     /// Returns the next bytes: at least `size`, or the rest. Empty after the end.

@@ -10,7 +10,7 @@ use cluster_core::state;
 use cluster_core::state::bucket::MAX_WRITE_MS;
 use outgoing::BucketError;
 use proto::admin::bucket::BucketBackup;
-use proto::backup::Ancestry;
+use proto::backup::{Ancestry, BackupHeader};
 use proto::bucket::layout::backup_object;
 use store::{RegistryError, Store};
 
@@ -101,7 +101,8 @@ async fn read_state(store: &Store, ancestry: Ancestry) -> Result<(Vec<BlobCopy>,
         let waiting = state::blob::select(&reader, |digest, record| {
             (!record.copies.is_in_bucket() && !record.copies.are_all_lost()).then(|| record.to_copy(digest))
         })?;
-        Ok::<_, JobError>((waiting, StateExport::in_line(reader, ancestry, true)?.1))
+        let header = BackupHeader { ancestry, is_in_home_bucket: true, ..StateExport::header(&reader)? };
+        Ok::<_, JobError>((waiting, StateExport::new(reader, &header)))
     };
     tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)?
 }

@@ -9,7 +9,7 @@ use proto::encrypted_backup::RecoveryKey;
 use proto::settings::DocumentId;
 use store::{RegistryError, Store};
 
-use crate::backup::bucket::decrypt_recovery_key;
+use crate::backup::recovery_key;
 use crate::job_run::error::JobError;
 
 pub(super) const NOT_ACTIVE: &str = "the cluster writes nothing to the bucket now: see `shoal bucket status`";
@@ -32,7 +32,7 @@ impl<'a> BucketJob<'a> {
         }
         let bucket = store.copies().bucket().clone().connect().await?;
         bucket.check_owner().await?;
-        let key = decrypt_recovery_key(store, Some(&bucket.current.stored.encrypted_recovery_key)).await;
+        let key = recovery_key::decrypt(store, Some(&bucket.current.stored.encrypted_recovery_key)).await?;
         let advice =
             "the recovery key cannot be decrypted: run `shoal bucket update --recovery-key-file FILE`";
         Ok(Some(Self { store, bucket, key: key.ok_or_else(|| ObjectError::Unavailable(advice.into()))? }))

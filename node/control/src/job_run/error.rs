@@ -66,6 +66,10 @@ pub(crate) enum JobError {
         .0.display()
     )]
     LastBackupMissing(PathBuf),
+    #[error(
+        "the recovery key cannot be decrypted: run `shoal backup update` with --recovery-key-file or --new-recovery-key"
+    )]
+    LostRecoveryKey,
     #[error("the backup cannot be written to {}", .path.display())]
     BackupFile {
         path: PathBuf,

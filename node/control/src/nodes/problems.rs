@@ -293,13 +293,14 @@ impl PeriodicTask for ProblemCheck {
 
 /// Returns the time of the last scheduled backup, and the interval. `None`: no backups are scheduled.
 fn scheduled_backups(reader: &StateReader) -> Result<Option<ScheduledBackups>, RegistryError> {
-    let Some(CurrentSchedule { stored, created_ms, .. }) = CurrentSchedule::read(reader)? else {
+    let Some(CurrentSchedule { stored, created_ms, is_own, .. }) = CurrentSchedule::read(reader)? else {
         return Ok(None);
     };
     let interval_ms = stored.schedule.interval_seconds.saturating_mul(1000);
     // Until the first backup, the age is that of the schedule.
     let last_ms = stored.last.map_or(created_ms, |last| last.time_ms);
-    Ok(Some(ScheduledBackups { last_ms, interval_ms }))
+    let lacks_recovery_key = is_own && stored.encrypted_recovery_key.is_none();
+    Ok(Some(ScheduledBackups { last_ms, interval_ms, lacks_recovery_key }))
 }
 
 fn log_changes(changes: ProblemChanges) {

@@ -10,7 +10,7 @@ use super::problem::AdminResult;
 use super::request::AdminRequest;
 
 pub(super) async fn save(admin: AdminRequest) -> AdminResult<Response> {
-    let chunks = download::state(&admin.control, &admin.actor().await?).await?;
+    let chunks = download::state(&admin.control, &admin.actor().await?, admin.query()?).await?;
     Ok(binary_response(Body::from_stream(chunks), None))
 }
 

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use control::access::{accounts, audit, iam, providers, secrets, sessions};
 use control::audit_trail::{self, Trail};
-use control::backup::{resume, schedule_changes};
+use control::backup::{recovery_key, resume, schedule_changes};
 use control::bucket;
 use control::caches::host_names;
 use control::documents::Mode;
@@ -21,6 +21,7 @@ use control::scans::{self, on_push, sbom, search, vulndb};
 use control::storage::uploads::UploadQuery;
 use control::storage::{damaged, holders, link, scrub_status};
 use control::{caches, certificates, credentials, gates, images, jobs, recalls, teams};
+use proto::admin::backup::DownloadQuery;
 use proto::admin::event::Events;
 use proto::admin::scan::Advisories;
 use proto::admin::support::SupportReport;
@@ -477,7 +478,16 @@ fn bucket_routes() -> Vec<Route> {
 
 fn backup_routes() -> Vec<Route> {
     let routes = vec![
-        get("/backup", "Download the metadata", handler(backup::save, Content::File)),
+        get(
+            "/backup",
+            "Download the metadata",
+            handler(backup::save, Content::File).with_query::<DownloadQuery>(),
+        ),
+        post(
+            "/backup/recovery-key",
+            "Make a recovery key for downloads, unless the cluster has one",
+            call(recovery_key::prepare_download, Body),
+        ),
         get("/backup/blobs/{digest}", "Download a blob", handler(backup::blob, Content::File)),
         get("/backup/schedule", "Show the schedule and the last backup", call(schedule_changes::show, ())),
         delete("/backup/schedule", "End scheduled backups", call(schedule_changes::remove, ())),

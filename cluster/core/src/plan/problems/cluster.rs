@@ -18,6 +18,7 @@ pub(super) fn cluster_problems(facts: &ClusterFacts) -> Vec<Problem> {
         damaged_blobs(facts),
         different_releases(facts),
         old_backup(facts),
+        no_recovery_key(facts),
         paused_by_restore(&facts.paused_by_restore),
     ];
     problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).collect()
@@ -188,8 +189,22 @@ fn paused_by_restore(jobs: &[String]) -> Option<Problem> {
     })
 }
 
+fn no_recovery_key(facts: &ClusterFacts) -> Option<Problem> {
+    facts.backups?.lacks_recovery_key.then(|| Problem {
+        kind: ProblemKind::NoRecoveryKey,
+        subject: None,
+        since_ms: None,
+        summary: "the scheduled backups have no recovery key".to_owned(),
+        effect:
+            "They lack the keys of stored secrets, so access keys and logins would not work after a restore."
+                .to_owned(),
+        remedy: "Make a key, and keep it outside the cluster:".to_owned(),
+        command: "shoal backup update --new-recovery-key".to_owned(),
+    })
+}
+
 fn old_backup(facts: &ClusterFacts) -> Option<Problem> {
-    let ScheduledBackups { last_ms, interval_ms } = facts.backups?;
+    let ScheduledBackups { last_ms, interval_ms, .. } = facts.backups?;
     let deadline_ms = last_ms.saturating_add(interval_ms.saturating_mul(MAX_BACKUP_INTERVALS));
     (deadline_ms < facts.now_ms).then(|| Problem {
         kind: ProblemKind::OldBackup,

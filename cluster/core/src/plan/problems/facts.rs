@@ -91,6 +91,8 @@ pub struct ScheduledBackups {
     pub last_ms: u64,
     /// Planned time between two backups.
     pub interval_ms: u64,
+    /// False for the schedule of a restored cluster, which gets a key when it is resumed.
+    pub lacks_recovery_key: bool,
 }
 
 impl ClusterFacts {

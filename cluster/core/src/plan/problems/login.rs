@@ -46,8 +46,7 @@ pub(super) fn unreadable_secrets(count: usize) -> Option<Problem> {
         since_ms: None,
         summary: format!("no node has the encryption key for {count} of the stored secrets"),
         effect: "The access keys, logins and signing keys among them do not work.".to_owned(),
-        remedy: "Bring back the key from the old secrets.keys, or set the secrets anew. This shows them:"
-            .to_owned(),
+        remedy: "Bring their key back, or set the secrets anew. This shows them, and how:".to_owned(),
         command: "shoal encryption-key list".to_owned(),
     })
 }

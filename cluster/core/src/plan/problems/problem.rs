@@ -137,14 +137,19 @@ pub enum ProblemKind {
     /// `shoal backup status` or `shoal bucket status` shows why. Fix the cause. `shoal job run backup` then starts a
     /// scheduled backup at once.
     OldBackup,
+    /// The schedule of backups has no recovery key. Its backups lack the keys of stored secrets, and those in another
+    /// registry are not encrypted.
+    ///
+    /// Run `shoal backup update --new-recovery-key`, and keep the key that it prints.
+    NoRecoveryKey,
     /// The upstream registry of a cache, or a sign-on provider, refuses Shoal's login. The cache fetches nothing, or
     /// nobody can sign in through the provider.
     ///
     /// Give it a login that works, with `shoal cache update` or `shoal provider update`. The problem also ends if the
     /// login is not used for some time.
     LoginRefused,
-    /// No node has the key for some stored secrets, as after a restore without `secrets.keys`. The access keys, logins
-    /// and signing keys among them do not work.
+    /// No node has the key for some stored secrets, as after a restore without the recovery key. The access keys,
+    /// logins and signing keys among them do not work.
     ///
     /// `shoal encryption-key list` shows the secrets, and how to bring their key back. Or set them anew.
     UnreadableSecrets,
@@ -242,7 +247,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -268,6 +273,7 @@ impl ProblemKind {
         Self::PausedByRestore,
         Self::BucketReadOnly,
         Self::OldBackup,
+        Self::NoRecoveryKey,
         Self::LoginRefused,
         Self::UnreadableSecrets,
         Self::FailedJob,
@@ -334,6 +340,7 @@ impl ProblemKind {
             Self::BucketFails => "bucket-fails",
             Self::BucketReadOnly => "bucket-read-only",
             Self::OldBackup => "old-backup",
+            Self::NoRecoveryKey => "no-recovery-key",
             Self::LoginRefused => "login-refused",
             Self::UnreadableSecrets => "unreadable-secrets",
             Self::IncompleteJob => "incomplete-job",

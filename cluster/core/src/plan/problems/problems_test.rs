@@ -302,11 +302,14 @@ fn old_advisories_and_backups_are_problems() {
     assert_eq!(kinds(advisories(7 * DAY_MS)), []);
     assert_eq!(kinds(advisories(7 * DAY_MS + 1)), [ProblemKind::OldAdvisories]);
     let backup = |age_ms| {
-        let backups = ScheduledBackups { last_ms: NOW_MS - age_ms, interval_ms: HOUR_MS };
+        let backups =
+            ScheduledBackups { last_ms: NOW_MS - age_ms, interval_ms: HOUR_MS, lacks_recovery_key: false };
         move |facts: &mut ClusterFacts| facts.backups = Some(backups)
     };
     assert_eq!(kinds(backup(2 * HOUR_MS)), []);
     assert_eq!(kinds(backup(2 * HOUR_MS + 1)), [ProblemKind::OldBackup]);
+    let without_key = ScheduledBackups { last_ms: NOW_MS, interval_ms: HOUR_MS, lacks_recovery_key: true };
+    assert_eq!(kinds(|facts| facts.backups = Some(without_key)), [ProblemKind::NoRecoveryKey]);
 }
 
 #[test]

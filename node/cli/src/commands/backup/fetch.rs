@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
 
+use proto::backup::{BackupError, blobs_beside};
 use proto::backup_artifact::{STATE_TYPE, read_index, read_manifest};
 use proto::backup_file::{BackupFileError, BackupReader};
 use proto::bundle::SizedDigest;
@@ -62,14 +63,18 @@ pub(super) fn run(args: &FetchArgs) -> Result<String, ClientError> {
         }
         out.flush().map_err(failed)
     })?;
-    BackupReader::open(&file, File::open)?.verify()?;
+    let key_option = match BackupReader::open(&file, File::open)?.verify() {
+        // Its parts have matched their digests.
+        Err(BackupFileError::Content { reason: BackupError::Encrypted, .. }) => " --recovery-key-file FILE",
+        verified => verified.map(|_| "")?,
+    };
     let copied =
-        copy_blobs(&dir.join("blobs"), &blobs, |part: SizedDigest| Ok(registry.blob(repository, part)))?;
+        copy_blobs(&blobs_beside(&file), &blobs, |part: SizedDigest| Ok(registry.blob(repository, part)))?;
     Ok(render(options.output, &Fetched { file: file.clone(), copied }, |_| {
-        let (file, dir) = (file.display(), dir.display());
+        let file = file.display();
         let summary = format!("{}, {}; {} already there", copied.blobs, bytes(copied.bytes), copied.kept);
         pairs([("backup", file.to_string()), ("blobs copied", summary)])
-            + &format!("restore it with: shoal backup restore {file} --blobs {dir}/blobs --data-dir DIR\n")
+            + &format!("restore it with: shoal backup restore {file}{key_option} --data-dir DIR\n")
     }))
 }
 

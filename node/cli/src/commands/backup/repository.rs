@@ -33,8 +33,8 @@ pub struct RestoreRepository {
     /// Repository of the default registry, such as team/app. Its existing images stay
     #[arg(value_name = "REPOSITORY", add = crate::complete::repository())]
     pub repository: RepositoryName,
-    /// Directory with the blobs of a backup file
-    #[arg(long, value_name = "DIR", required_unless_present = "recovery_key_file")]
+    /// Directory with the blobs of a backup file [default: `blobs`, beside the file]
+    #[arg(long, value_name = "DIR")]
     pub blobs: Option<PathBuf>,
     /// Also move tags that now point to other images
     #[arg(long)]

@@ -38,10 +38,14 @@ pub struct ScheduleArgs {
     credential: Option<String>,
     #[command(flatten)]
     server: BucketServerArgs,
-    /// File with the recovery key of the backups that the bucket has already [default: the present key, or a new one
-    /// for another bucket or prefix]
+    /// File with the recovery key to use, such as that of the backups that a bucket has already [default: the present
+    /// key; a new one if the cluster has none, and for another bucket or prefix]
     #[arg(long, value_name = "FILE")]
     recovery_key_file: Option<PathBuf>,
+    /// Replace a missing, lost or leaked recovery key, and print the new one. In a bucket, first move the old backups out
+    /// of the prefix
+    #[arg(long, conflicts_with = "recovery_key_file")]
+    new_recovery_key: bool,
     /// Continue the backups of the cluster that this one replaces. That cluster stops writing to the bucket
     #[arg(long)]
     take_over: bool,
@@ -77,6 +81,7 @@ fn options(args: &ScheduleArgs) -> Result<Value, ClientError> {
         "virtual_hosted": args.server.virtual_hosted,
         "take_over": args.take_over,
         "recovery_key": recovery_key_text(args.recovery_key_file.as_deref())?,
+        "new_recovery_key": args.new_recovery_key,
     }))
 }
 
@@ -105,8 +110,8 @@ fn describe_change(response: &BackupScheduleResponse) -> String {
 
 pub(crate) fn describe_key(key: &str) -> String {
     format!(
-        "\nThis recovery key is shown only once. Keep it outside the cluster and the bucket: without it, no backup can \
-         be restored.\n\n{key}\n"
+        "\nThis recovery key is shown only once. Keep it outside the cluster, and apart from the backups. Without it, \
+         those in a bucket or another registry cannot be restored, and others lack their stored secrets.\n\n{key}\n"
     )
 }
 

@@ -4,11 +4,12 @@ use std::ops::ControlFlow;
 
 use outgoing::{Bucket, ObjectWriter};
 use proto::bucket::layout::backup_object;
-use proto::encrypted_backup::{Encryptor, RecoveryKey, SavedKey};
-use store::{RegistryError, Store};
+use proto::encrypted_backup::RecoveryKey;
+use store::Store;
 
 use super::error::BucketBackupError;
 use super::stored::list_backups;
+use crate::backup::recovery_key;
 use crate::backup::state_export::StateExport;
 use crate::job_run::error::JobError;
 
@@ -23,27 +24,19 @@ pub(crate) async fn send(
     bucket: &Bucket,
     key: &RecoveryKey,
     name: &str,
-    mut export: StateExport,
+    export: StateExport,
 ) -> Result<ObjectWriter, JobError> {
-    // The keys are read after the state, so that they include those of all its secrets.
-    let keys = store.outbound().secrets.all_keys().await?;
-    let keys: Vec<_> =
-        keys.into_iter().map(|key| SavedKey { number: key.number, bytes: key.bytes }).collect();
-    let mut salt = [0; 32];
-    getrandom::fill(&mut salt).map_err(|_| RegistryError::Unexpected)?;
-    let mut encryptor = Encryptor::new(key, salt, &keys);
+    let mut export = export.encrypted(recovery_key::encryptor(store, key).await?);
     let mut object =
         bucket.writer(&backup_object(name), store.metadata().status().disk_bytes * MAX_SIZE_FACTOR);
     loop {
         let (rest, part) = export.next_part(CHUNK_SIZE).await?;
         if part.is_empty() {
-            break;
+            return Ok(object);
         }
         export = rest;
-        object.write(&encryptor.push(&part)).await?;
+        object.write(&part).await?;
     }
-    object.write(&encryptor.finish()).await?;
-    Ok(object)
 }
 
 /// Makes the backup appear. Deletes it again if the bucket does not return it as it was sent,

@@ -17,6 +17,7 @@ use store::Store;
 
 use super::error::BucketBackupError;
 use super::stored::{StoredBlobs, list_backups};
+use crate::backup::recovery_key;
 use crate::backup::schedule::CurrentSchedule;
 use crate::job_run::error::JobError;
 
@@ -81,7 +82,7 @@ impl OwnBucket {
         if let Ok(uploads @ 1..) = aborted {
             tracing::info!(bucket = %bucket.url(), uploads, "aborted the unfinished uploads of earlier backups");
         }
-        let key = super::decrypt_recovery_key(store, current.stored.encrypted_recovery_key.as_ref()).await;
+        let key = recovery_key::decrypt(store, current.stored.encrypted_recovery_key.as_ref()).await?;
         let key = key.ok_or(BucketBackupError::NoRecoveryKey)?;
         Ok(Self { bucket, key, guard, abort_failure: aborted.err().map(|error| error.to_string()) })
     }

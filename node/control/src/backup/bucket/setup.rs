@@ -10,11 +10,12 @@ use proto::admin::bucket::BucketLocation;
 use proto::bucket::BucketKind;
 use proto::bucket::layout::{OWNER, Owner};
 use proto::encrypted_backup::{DecryptError, RecoveryKey};
-use proto::secret::{EncryptedSecret, SecretOwner};
+use proto::secret::EncryptedSecret;
 use runtime::telemetry::log::error_chain;
 
 use super::error::BucketBackupError;
 use super::stored::list_backups;
+use crate::backup::recovery_key;
 use crate::integrations::check_credential;
 use crate::job_run::error::JobError;
 use crate::{Control, Error, Result};
@@ -167,7 +168,7 @@ pub(crate) async fn accept_key(
         choose_key(&content, Some(&key), (None, true)).map(drop).map_err(|error| refusal(location, &error))
     };
     in_time(location, check).await?;
-    Ok(control.store.outbound().secrets.seal(&SecretOwner::recovery_key(), key.reveal().as_bytes()).await?)
+    recovery_key::encrypt(&control.store, &key).await
 }
 
 async fn in_time<T>(location: &BucketLocation, requests: impl Future<Output = Result<T>>) -> Result<T> {
@@ -205,7 +206,7 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
         checked => checked.map_err(|error| refused(&error))?,
     }
     let (encrypted, is_same_target) = setup.stored_key.unzip();
-    let stored = super::decrypt_recovery_key(store, encrypted).await;
+    let stored = recovery_key::decrypt(store, encrypted).await?;
     let chosen = match (setup.replaces_key, &content.newest_header) {
         (true, Some(_)) => Err(Refusal::KeyInUse),
         (true, None) => Ok(None),
@@ -219,11 +220,11 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
     }
     let checks_uploads =
         *is_home && !features.is_full && bucket.checks_uploads().await.map_err(|error| refused(&error))?;
-    let key = chosen.cloned().map_or_else(random_key, Ok)?;
+    let key = chosen.cloned().map_or_else(recovery_key::random, Ok)?;
     let encrypted_key = match encrypted.filter(|_| stored.as_ref() == Some(&key)) {
         // A running backup ends if this changes.
         Some(encrypted) => encrypted.clone(),
-        None => store.outbound().secrets.seal(&SecretOwner::recovery_key(), key.reveal().as_bytes()).await?,
+        None => recovery_key::encrypt(store, &key).await?,
     };
     let had_own_backups = content.owner == Some(Owner { is_home: false, ..own.clone() });
     if content.owner.as_ref() != Some(&own) {
@@ -281,13 +282,6 @@ async fn read_content(bucket: &Bucket) -> Result<BucketContent, BucketError> {
         Err(denied @ BucketError::Denied(..)) => Err(bucket.probe("").await.err().unwrap_or(denied)),
         content => content,
     }
-}
-
-fn random_key() -> Result<RecoveryKey> {
-    let mut random = [0; 32];
-    getrandom::fill(&mut random)
-        .map_err(|_| Error::Unavailable("the operating system returned no random bytes"))?;
-    Ok(RecoveryKey::new(random))
 }
 
 /// Whether a note says the same at each change of the settings.
