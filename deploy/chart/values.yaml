@@ -117,7 +117,8 @@ restore:
   file: ""
   # Default: the folder `blobs` beside the file.
   blobs: ""
-  # A Secret with the file `secrets.keys` of the old cluster; for a bucket, with `recovery.key`. It is in /etc/shoal/keys.
+  # A Secret with the file `recovery.key`; for a backup that was made without one, with the old cluster's `secrets.keys`.
+  # It is in /etc/shoal/keys.
   keysSecret: ""
   # For a bucket: the flags of `shoal backup restore` with these names.
   endpoint: ""

@@ -65,16 +65,29 @@ spec:
             - /bin/sh
             - -ec
             - |
-              shoal backup restore "$1" --blobs "$2" || code=$?
               {{- if .Values.restore.keysSecret }}
-              # A restore with missing blobs fails, but its node can start.
-              [ -e "$SHOAL_DATA_DIR/secrets.keys" ] || install -m 600 /etc/shoal/keys/secrets.keys "$SHOAL_DATA_DIR/"
+              keys=/etc/shoal/keys
+              if [ -e $keys/recovery.key ]; then
+                set -- "$@" --recovery-key-file=$keys/recovery.key
+              elif [ ! -e $keys/secrets.keys ]; then
+                echo "the Secret in restore.keysSecret has no file recovery.key" >&2
+                exit 1
+              fi
+              {{- end }}
+              shoal backup restore "$@" || code=$?
+              {{- if .Values.restore.keysSecret }}
+              # For a backup without the keys. A restore with missing blobs fails, but its node can start.
+              if [ -e $keys/secrets.keys ] && [ ! -e "$SHOAL_DATA_DIR/secrets.keys" ]; then
+                install -m 600 $keys/secrets.keys "$SHOAL_DATA_DIR/"
+              fi
               {{- end }}
               exit "${code:-0}"
             - restore
           args:
             - {{ .Values.restore.file | quote }}
-            - {{ .Values.restore.blobs | default (printf "%s/blobs" (dir .Values.restore.file)) | quote }}
+            {{- with .Values.restore.blobs }}
+            - {{ printf "--blobs=%s" . | quote }}
+            {{- end }}
           {{- end }}
           env:
             - { name: SHOAL_DATA_DIR, value: /var/lib/shoal/data }
@@ -97,10 +110,6 @@ spec:
         - name: keys
           secret:
             secretName: {{ . }}
-            {{- if not $isBucket }}
-            items:
-              - { key: secrets.keys, path: secrets.keys }
-            {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -19,8 +19,8 @@ push_some
 key=$(operate access-key create -o json | jq -r '.id + ":" + .secret')
 old_password=$password
 
-follow 'Back up'
-follow 'Back up' 2
+follow 'Back up' >printed
+grep '^shoal-recovery1\.' printed >recovery.key
 follow Remove
 follow Remove 2
 same "$(kubectl get pvc,secret -o name)" persistentvolumeclaim/backup
