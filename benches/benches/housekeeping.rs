@@ -15,14 +15,14 @@ use cluster_core::command::{
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::jobs::assign;
-use cluster_core::plan::lifecycle::{LifecycleImage, due, evaluate};
+use cluster_core::plan::lifecycle::{Candidate, Kind, evaluate};
 use cluster_core::plan::replication::steps;
-use cluster_core::record::{ImageState, Job, RepositorySettings};
+use cluster_core::record::{Job, RepositorySettings};
 use cluster_core::state::collection::UnusedLink;
-use cluster_core::state::image::ParentIndexes;
 use cluster_core::state::{apply, collection, event};
 use cluster_core::view::{MemoryView, StagedView};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use proto::copied::Copied;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::{NodeId, PeerKey};
 use proto::lifecycle::LifecyclePolicy;
@@ -37,25 +37,21 @@ const POLICY: &str = r#"{"rules":[
     {"rulePriority":2,"selection":{"tagStatus":"untagged","countType":"sinceImagePushed","countUnit":"days","countNumber":14},"action":{"type":"expire"}},
     {"rulePriority":3,"selection":{"tagStatus":"any","countType":"sinceImagePulled","countUnit":"days","countNumber":90},"action":{"type":"transition","targetStorageClass":"archive"}}]}"#;
 
-fn image(number: u64) -> LifecycleImage {
+fn image(number: u64) -> Candidate {
     let tags: &[String] = match number % 3 {
         0 => &[],
         1 => &[format!("release-{number}")],
         _ => &[format!("build-{number}"), format!("commit-{number:x}")],
     };
-    LifecycleImage {
+    Candidate {
         digest: Digest::of(Algorithm::Sha256, &number.to_be_bytes()),
         tags: tags.iter().map(|tag| tag.parse().expect("a tag")).collect(),
-        pushed_ms: number * 60_000,
-        last_use_ms: number * 60_000,
-        state: ImageState::default(),
-        parent_indexes: ParentIndexes::default(),
-        role: Default::default(),
-        lists: ParentIndexes::default(),
-        subjects: Vec::new(),
-        named_subjects: 0,
+        kind: Kind::ContainerImage,
         artifact_type: None,
-        counting: Default::default(),
+        class: Default::default(),
+        pushes: Some(Copied { first_push_ms: number * 60_000, last_push_ms: number * 60_000 }),
+        changed_ms: number * 60_000,
+        pulled_ms: 0,
     }
 }
 
@@ -64,11 +60,10 @@ fn lifecycle(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("lifecycle");
     group.sample_size(10);
     for count in [1000, 10_000, 100_000] {
-        let images: Vec<LifecycleImage> = (0..count).map(image).collect();
+        let images: Vec<Candidate> = (0..count).map(image).collect();
         group.throughput(Throughput::Elements(count));
         group.bench_with_input(BenchmarkId::from_parameter(count), &images, |bencher, images| {
-            bencher
-                .iter(|| due(images, &evaluate(&policy, black_box(images), 200 * DAY_MS, 200 * DAY_MS)).len())
+            bencher.iter(|| evaluate(&policy, black_box(images), 200 * DAY_MS).len())
         });
     }
 }

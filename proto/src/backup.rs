@@ -116,8 +116,10 @@ pub struct SavedManifest {
     /// Layers and configuration that it needs.
     pub blobs: Vec<Digest>,
     pub tags: Vec<Tag>,
-    /// Time of its first push anywhere.
-    pub first_pushed_ms: u64,
+    pub pushes: crate::copied::Copied,
+    pub protected_until_ms: Option<u64>,
+    /// The tags that its protection names.
+    pub protected_tags: Vec<Tag>,
 }
 
 /// Part of a backup.

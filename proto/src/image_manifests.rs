@@ -10,13 +10,12 @@ use crate::referrer::{is_fallback_tag, is_fallback_tag_of, subject_of_fallback_t
 
 /// Maximum number of manifests that belong to one image.
 pub const MAX_MANIFESTS: usize = 100_000;
-/// Header of a manifest's push with the time of its first push anywhere, in milliseconds since 1970.
-pub const FIRST_PUSHED_HEADER: &str = "shoal-first-pushed";
 /// Request header with which a read asks a cache only for what it has stored. Proxies would act on `only-if-cached`.
 pub const STORED_ONLY_HEADER: &str = "shoal-stored-only";
 /// Media types of configurations. Other artifacts have a blob of another type in their place.
 pub const CONFIGURATION_TYPES: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+pub const CHART_CONFIGURATION_TYPE: &str = "application/vnd.cncf.helm.config.v1+json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

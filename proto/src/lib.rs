@@ -17,6 +17,7 @@ pub mod bundle;
 pub mod cache_rule;
 pub mod cluster_key;
 pub mod cool_down;
+pub mod copied;
 pub mod credential;
 pub mod daily_window;
 pub mod day;

@@ -1,15 +1,16 @@
 //! Lifecycle policies: documents that say which images of a repository expire or are archived.
 //!
 //! Parses Amazon ECR's policies into types that are always valid, and matches tags. Policies are stored as the original
-//! text; this module never writes them. `cluster_core::plan::lifecycle` decides what a policy does to the images of a
+//! text, which only [`edit`] changes. `cluster_core::plan::lifecycle` decides what a policy does to the images of a
 //! repository.
 //!
 //! Extensions beyond ECR, refused with [`Extensions::Refused`](crate::policy::Extensions::Refused): rules that keep
 //! images, expiry by the last pull, lists of which one tag must match, tags that exclude an image, artifact types, and
-//! `sinceImageUntagged`, `countBy` and `otherTags`.
+//! `otherTags`. `sinceImageUntagged` and `countBy` are extensions too, but mean the same as a rule without them.
 //!
 //! Limits: [`MAX_LIFECYCLE_POLICY`] characters and [`MAX_RULES`] rules.
 
+pub mod edit;
 mod error;
 mod pattern;
 mod read;
@@ -41,19 +42,17 @@ pub const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LifecyclePolicy {
     rules: Vec<Rule>,
-    has_extensions: bool,
 }
 
 impl LifecyclePolicy {
-    /// Fails if a pattern matches no tag, so that it would keep nothing. ECR accepts such patterns, so only policies with
-    /// extensions are refused.
+    /// Fails if a pattern matches no tag, so that it would keep nothing. ECR accepts such patterns.
     pub fn check_patterns(self) -> Result<Self, LifecyclePolicyError> {
         for Selection { tags, excluded, .. } in self.rules().iter().map(|rule| &rule.selection) {
             let selecting = match tags {
                 TagStatus::Patterns(patterns) | TagStatus::AnyOf(patterns) => &patterns[..],
                 TagStatus::Prefixes(_) | TagStatus::Untagged | TagStatus::Any => &[],
             };
-            for pattern in selecting.iter().chain(excluded).filter(|_| self.has_extensions()) {
+            for pattern in selecting.iter().chain(excluded) {
                 crate::name::check_pattern(pattern.as_str(), true)?;
             }
         }
@@ -63,11 +62,6 @@ impl LifecyclePolicy {
     /// Returns the rules by ascending priority, which is the order in which they are applied. There is at least one.
     pub fn rules(&self) -> &[Rule] {
         &self.rules
-    }
-
-    /// Whether ECR would refuse the policy. Such a policy has the same meaning in a strict registry.
-    pub fn has_extensions(&self) -> bool {
-        self.has_extensions
     }
 }
 
@@ -85,21 +79,39 @@ pub struct Rule {
     pub keeps_other_tags: bool,
 }
 
+impl Rule {
+    /// Whether one tag of the list is enough. ECR wants them all, which would let a rule that keeps images keep nothing.
+    pub fn takes_any_tag(&self) -> bool {
+        self.action.is_none() || matches!(self.selection.tags, TagStatus::AnyOf(_))
+    }
+
+    /// Whether the rule selects an image with these tags, if its class and its type fit.
+    pub fn selects_tags(&self, tags: &[Tag]) -> bool {
+        let has = |pattern: &TagPattern| tags.iter().any(|tag| pattern.matches(tag));
+        let is_listed = match &self.selection.tags {
+            TagStatus::Any => true,
+            TagStatus::Untagged => tags.is_empty(),
+            list if self.takes_any_tag() => tags.iter().any(|tag| list.names(tag)),
+            TagStatus::Patterns(patterns) | TagStatus::AnyOf(patterns) => patterns.iter().all(has),
+            TagStatus::Prefixes(prefixes) => {
+                prefixes.iter().all(|prefix| tags.iter().any(|tag| prefix.matches(tag)))
+            }
+        };
+        is_listed && !self.selection.excluded.iter().any(has)
+    }
+}
+
 /// Images that a rule considers, and those of them on which it acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
     pub tags: TagStatus,
     /// Extension: images with a tag that matches one of these patterns are not selected.
     pub excluded: Vec<TagPattern>,
-    /// Extension: select only these artifact types, attached to an image or not. Empty: select all images, except
-    /// artifacts attached to an existing image.
+    /// Extension: select only these artifact types. Empty: select all.
     pub artifact_types: Vec<ArtifactType>,
     pub class: StorageClass,
     /// Selects the images on which the rule acts.
     pub count: Count,
-    /// Extension: [`Count::ImagesMoreThan`] orders images of pull-through caches by their last use alone. It also spares
-    /// other images that are within the number by their latest push.
-    pub counts_use: bool,
 }
 
 /// Condition on the tags of an image.
@@ -140,18 +152,27 @@ pub enum StorageClass {
 /// Selects the images on which a rule acts. All numbers are at least 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
-    /// All images except this many of the last pushed.
+    /// All images except this many of the newest.
     ImagesMoreThan(u32),
-    /// Images pushed more than this many days ago.
+    /// Images that were not pushed, and did not lose their last tag, for this many days.
     DaysSincePushed(u32),
     /// Images not pulled for this many days. Without extensions the action must be [`Action::Archive`].
     DaysSincePulled(u32),
-    /// Extension: images that were neither pushed nor lost a tag for this many days. Only for [`TagStatus::Untagged`].
-    DaysSinceUntagged(u32),
     /// Images archived more than this many days ago, at least [`MIN_ARCHIVED_DAYS`]. The class must be
     /// [`StorageClass::Archived`]. If a rule for that class has an action, the rule must use this count and
     /// [`Action::Expire`].
     DaysSinceTransitioned(u32),
+}
+
+impl Count {
+    pub fn days(self) -> Option<u32> {
+        match self {
+            Self::ImagesMoreThan(_) => None,
+            Self::DaysSincePushed(days) | Self::DaysSincePulled(days) | Self::DaysSinceTransitioned(days) => {
+                Some(days)
+            }
+        }
+    }
 }
 
 /// Effect of a rule on an image.

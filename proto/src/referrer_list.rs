@@ -35,6 +35,36 @@ pub enum TagChange {
     Conflict,
 }
 
+/// Header with which an edge's outbox names the [`ListBase`] of a list that it delivers.
+pub const LIST_BASE_HEADER: &str = "shoal-list-base";
+
+/// What a fallback tag named when the sender's list was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+pub enum ListBase {
+    #[display("none")]
+    None,
+    List(Digest),
+}
+
+impl std::str::FromStr for ListBase {
+    type Err = <Digest as std::str::FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "none" { Ok(Self::None) } else { text.parse().map(Self::List) }
+    }
+}
+
+/// Whether two lists that both started from `base` may be joined. `None`: that list is gone.
+///
+/// A join would bring back a signature that one side has withdrawn. An operator can force that for a withdrawal here.
+/// Forcing a withdrawal of the sender moves the tag instead.
+pub fn may_join(base: Option<&[u8]>, here: &[u8], arriving: &[u8], is_forced: bool) -> bool {
+    base.map_or(is_forced, |base| {
+        let has_only_grown = |list| compare(base, list) == TagChange::Move;
+        has_only_grown(arriving) && (is_forced || has_only_grown(here))
+    })
+}
+
 /// Compares the manifest under a fallback tag with the one that is copied to it.
 pub fn compare(old: &[u8], new: &[u8]) -> TagChange {
     let (Ok(old), Ok(new)) = (serde_json::from_slice::<Value>(old), serde_json::from_slice::<Value>(new))

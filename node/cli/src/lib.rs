@@ -37,13 +37,12 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use client::ClientError;
-use proto::backup::SavedManifest;
 use proto::size;
 
 pub use commands::Command;
 pub use commands::backup::Command as BackupCommand;
 pub use commands::backup::bucket::{BucketServerArgs, read_recovery_key};
-pub use commands::backup::repository::RestoreRepository;
+pub use commands::backup::repository::{RestoreRepository, SavedContents};
 pub use help::{GROUPS, check_help, parse, with_help};
 pub(crate) use options::{CommonArgs, OutputArgs, WatchArgs};
 pub use output::{Format, bytes, pairs, render, warn};
@@ -64,14 +63,13 @@ pub fn run_backup(command: BackupCommand) -> ExitCode {
     exit(commands::backup::run(command))
 }
 
-/// Runs `shoal backup restore-repository`, like [`run`]. `images` are those of the repository in the backup, and
-/// `dir` has their blobs.
+/// Runs `shoal backup restore-repository`, like [`run`]. `dir` has the blobs of `saved`.
 pub fn restore_repository(
     args: &RestoreRepository,
     dir: &std::path::Path,
-    images: &[SavedManifest],
+    saved: &SavedContents,
 ) -> ExitCode {
-    exit(commands::backup::repository::run(args, dir, images))
+    exit(commands::backup::repository::run(args, dir, saved))
 }
 
 fn exit(result: Result<String, ClientError>) -> ExitCode {

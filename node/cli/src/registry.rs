@@ -20,7 +20,7 @@ use ureq::http::{Method, StatusCode, header};
 use crate::client::{Client, ClientError, ConnectionArgs};
 use crate::query::with_query;
 use download::Download;
-use proto::image_manifests::FIRST_PUSHED_HEADER;
+use proto::copied::Copied;
 pub(crate) use response::{MAX_ATTEMPTS, sleep_before_retry};
 use response::{header_value, is_busy, lacks_referrers_api};
 
@@ -248,14 +248,14 @@ impl Registry {
         name: &RepositoryName,
         digest: &Digest,
         manifest: &StoredManifest,
-        first_pushed_ms: Option<u64>,
+        copied: Option<Copied>,
     ) -> Result<bool, ClientError> {
         let target = format!("/v2/{name}/manifests/{digest}");
-        let age = first_pushed_ms.map(|time_ms| time_ms.to_string());
+        let dates = date_headers(copied);
         let mut headers = vec![("content-type", manifest.media_type.as_str())];
-        headers.extend(age.as_deref().map(|age| (FIRST_PUSHED_HEADER, age)));
+        headers.extend(dates.iter().map(|(name, time)| (*name, time.as_str())));
         let response = self.request(&Method::PUT, &target, &headers, &manifest.bytes)?;
-        // Retention orders images by the millisecond of their push, so the next one must not have the same.
+        // Other registries order images by the millisecond of their push, so the next one must not have the same.
         std::thread::sleep(std::time::Duration::from_millis(1));
         Ok(header_value(&response, "oci-subject").is_some())
     }
@@ -267,7 +267,7 @@ impl Registry {
         (tag, digest): (&Tag, &Digest),
         manifest: &StoredManifest,
         current: Option<Digest>,
-        route: Option<&Route>,
+        (route, copied): (Option<&Route>, Option<Copied>),
     ) -> Result<TagResult, ClientError> {
         // A manifest that is pushed by tag gets a sha256 digest.
         let target = match digest.algorithm() {
@@ -278,9 +278,10 @@ impl Registry {
             Some(current) => ("if-match", format!("\"{current}\"")),
             None => ("if-none-match", "*".to_owned()),
         };
-        let route = route.map(Route::to_string);
+        let (route, dates) = (route.map(Route::to_string), date_headers(copied));
         let mut headers = vec![("content-type", manifest.media_type.as_str()), (condition, &value)];
         headers.extend(route.as_deref().map(|route| (ROUTE_HEADER, route)));
+        headers.extend(dates.iter().map(|(name, time)| (*name, time.as_str())));
         let response = self.send_with_retries(&Method::PUT, &target, &headers, &manifest.bytes)?;
         match response.status() {
             StatusCode::PRECONDITION_FAILED => {
@@ -294,4 +295,8 @@ impl Registry {
             _ => self.check_status(response).map(|_| TagResult::Done),
         }
     }
+}
+
+fn date_headers(copied: Option<Copied>) -> Vec<(&'static str, String)> {
+    copied.into_iter().flat_map(Copied::headers).map(|(name, time_ms)| (name, time_ms.to_string())).collect()
 }

@@ -13,8 +13,8 @@ const STALL_TIME: Duration = Duration::from_secs(10);
 /// Only so many of the most urgent problems are shown.
 const MAX_PROBLEMS: usize = 5;
 /// Beginnings of the kinds of problems that hold up no work.
-const UNRELATED_KINDS: [&str; 7] =
-    ["certificate-", "cool-down-", "different-releases", "gate-", "old-", "password-", "robot-"];
+const UNRELATED_KINDS: [&str; 8] =
+    ["certificate-", "cool-down-", "different-releases", "gate-", "old-", "password-", "quota-", "robot-"];
 
 /// Problems of the cluster. The inner error may pass; the outer one stays, such as a denial.
 type StatusProblems = Result<Result<Vec<ClusterProblem>, ClientError>, ClientError>;

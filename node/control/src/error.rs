@@ -96,7 +96,7 @@ fn repository_obstacle(refusal: RepositoryRefusal) -> &'static str {
             "has images: delete them first, or use force=true to delete everything"
         }
         RepositoryRefusal::Protected => {
-            "or an image in it is protected from deletion: end the protection first"
+            "or an image in it is protected from deletion: end the protection with `shoal image unprotect`"
         }
         RepositoryRefusal::TooManyTags => "has too many resource tags: remove some first",
         RepositoryRefusal::DocumentNotFound => "has no such policy",

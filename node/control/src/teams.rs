@@ -126,7 +126,13 @@ pub async fn show(control: &Control, actor: &Actor, query: TeamQuery) -> Result<
         repositories.iter().for_each(|repository| totals.add(&repository.figures));
         repositories.sort_by_key(|repository| std::cmp::Reverse(repository.figures.size_bytes));
         repositories.truncate(MAX_REPOSITORIES);
+        let is_own = |name: &str| {
+            team.name.includes(name) || proto::settings::matches_wildcards(name, team.name.as_str())
+        };
+        let mut uses = quotas::uses(&reader, &registry, |id| is_own(id.name.as_str()))?;
+        uses.retain(|one| one.is_nearly_full() && one.repositories != "*" && is_own(&one.repositories));
         Ok(TeamDetails {
+            nearly_full: uses.iter().take(MAX_REPOSITORIES).map(ToString::to_string).collect(),
             expiring_robots: expiring_robots(control, &reader, &registry.account, &team.name)?,
             team,
             registry: registry.to_string(),

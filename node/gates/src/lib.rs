@@ -3,6 +3,8 @@
 pub mod gate;
 pub mod scan;
 
+pub use gate::needs;
+
 use macros::boxed;
 use store::Store;
 use tokio::sync::SemaphorePermit;

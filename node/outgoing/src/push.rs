@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::stream;
 use macros::boxed;
 use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest, UploadStep};
+use proto::copied::Copied;
 use proto::digest::Digest;
-use proto::image_manifests::FIRST_PUSHED_HEADER;
 use proto::name::{Reference, RepositoryName};
 use proto::route::ROUTE_HEADER;
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -174,7 +174,7 @@ impl RegistryClient {
     }
 
     /// Stores a manifest under a tag or its digest. If it has a subject and the registry has no referrers API, also
-    /// lists it under the fallback tag. Another Shoal keeps `first_pushed_ms` as its age.
+    /// lists it under the fallback tag. Another Shoal keeps the dates in `copied`.
     #[boxed]
     pub async fn put_manifest(
         &self,
@@ -182,11 +182,9 @@ impl RegistryClient {
         reference: &Reference,
         media_type: &str,
         content: Bytes,
-        first_pushed_ms: Option<u64>,
+        copied: Option<Copied>,
     ) -> Result<(), RemoteError> {
-        let age = first_pushed_ms
-            .map(|time_ms| (header::HeaderName::from_static(FIRST_PUSHED_HEADER), time_ms.into()));
-        let response = self.send_manifest((name, reference), media_type, content.clone(), age).await?;
+        let response = self.send_manifest((name, reference), media_type, content.clone(), copied).await?;
         match response.header("oci-subject") {
             Some(_) => Ok(()),
             None => self.add_referrer(name, reference, media_type, &content).await,
@@ -208,14 +206,15 @@ impl RegistryClient {
         (name, reference): (&RepositoryName, &Reference),
         media_type: &str,
         content: Bytes,
-        other_header: Option<(header::HeaderName, HeaderValue)>,
+        copied: Option<Copied>,
     ) -> Result<HttpResponse, RemoteError> {
+        let dates = copied.into_iter().flat_map(Copied::headers);
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
         let media_type = HeaderValue::from_str(media_type);
         let headers: HeaderMap = media_type
             .into_iter()
             .map(|media_type| (header::CONTENT_TYPE, media_type))
-            .chain(other_header)
+            .chain(dates.map(|(name, time_ms)| (header::HeaderName::from_static(name), time_ms.into())))
             .chain(self.route_header())
             .collect();
         let put = || self.upload_with_retry(Method::PUT, &url, headers.clone(), content.clone(), name);

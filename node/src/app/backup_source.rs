@@ -103,6 +103,12 @@ impl BackupSource {
                 "{} is no bucket such as s3://acme-backups/shoal: correct it, or leave out the options for buckets",
                 source.display()
             ),
+            None if source.is_dir() => {
+                bail!("{} is a directory: name one of its backup files", source.display())
+            }
+            None if source.starts_with("http:") || source.starts_with("https:") => {
+                bail!("download a backup from another registry first, with `shoal backup fetch`")
+            }
             None => Self::open_file(source, key.as_ref(), blobs),
         }
     }

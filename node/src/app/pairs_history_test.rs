@@ -4,6 +4,7 @@ use cluster_core::command::removal::RemoveImage;
 use control::images::{batch, deletion, history};
 use control::lifecycle;
 use control::replication::configuration;
+use proto::copied::Copied;
 use store::image_deletion::delete_planned;
 
 use super::*;
@@ -107,7 +108,8 @@ async fn old_images_that_arrive_late_displace_no_newer_ones(node: Node<'_>) {
     let id = node.id("late/sent");
     node.push_releases(&id, &["v4"]).await;
     for (first_pushed_ms, tag) in [(1, "v1"), (2, "v2"), (3, "v3")] {
-        let provenance = Provenance { first_pushed_ms: Some(first_pushed_ms), ..Source::Push.into() };
+        let provenance =
+            Provenance { copied: Some(Copied::pushed_again(first_pushed_ms)), ..Source::Push.into() };
         node.push(&id, &Release::new(tag), tag, provenance).await;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -123,8 +125,8 @@ async fn old_images_that_arrive_late_displace_no_newer_ones(node: Node<'_>) {
     node.keep_last(&id, 1).await;
     assert_eq!(node.tags(&id), ["v1", "v2"]);
 
-    // A copy is a new release, and a move is not.
-    for (name, removes, expected) in [("copied", false, &["v1"][..]), ("moved", true, &["v1", "v2"])] {
+    // A copy is the image's last push, and a move is none. Neither displaces the release that was built last.
+    for (name, removes, expected) in [("copied", false, &["v1", "v2"][..]), ("moved", true, &["v2"])] {
         let (from, to) = (node.id(&format!("early/{name}")), node.id(&format!("late/{name}")));
         node.push_releases(&from, &["v1"]).await;
         node.push_releases(&to, &["v2"]).await;
@@ -257,7 +259,7 @@ async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
     node.pull(&replica, &pulled.index).await;
     node.prefetch(&replica, "prefetched").await;
     for release in [&unused, &protected, &tagged, &pulled, &prefetched] {
-        let expiry = Expiry { unpulled_since_ms: Some(0) };
+        let expiry = Expiry { unpulled_since_ms: Some(0), in_use_since_ms: None };
         node.remove(&source, &release.index, (Cause::Rule(expiry), Removal::Trash)).await;
     }
 

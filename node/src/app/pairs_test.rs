@@ -294,7 +294,8 @@ struct Pair<'a> {
 impl Pair<'_> {
     /// Plans as the cause does. `None`: the planner keeps the image.
     fn plan(&self, release: &Release) -> Option<ImageDeletion> {
-        let (from, expiry) = (self.id.registry.clone(), Expiry { unpulled_since_ms: Some(0) });
+        let (from, expiry) =
+            (self.id.registry.clone(), Expiry { unpulled_since_ms: Some(0), in_use_since_ms: None });
         let (cause, removal) = match self.column {
             Column::User | Column::UserInCache => (Cause::User, Removal::Trash),
             Column::Rule | Column::RuleInCache => (Cause::Rule(expiry), Removal::Trash),

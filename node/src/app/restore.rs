@@ -270,8 +270,12 @@ impl Restore {
                 self.data_dir.join("secrets.keys").display()
             ),
         };
+        let secrets = match access_keys {
+            0 => "stored secrets, if there are any,".to_owned(),
+            _ => format!("{access_keys} access keys and any other stored secrets"),
+        };
         format!(
-            "{access_keys} access keys and any other stored secrets do not work {remedy}, or set them anew: `shoal \
+            "{secrets} do not work {remedy}, or set them anew: `shoal \
              encryption-key list` shows them"
         )
     }

@@ -49,33 +49,25 @@ pub(crate) fn run(RestoreRepositoryArgs { push: args, source }: &RestoreReposito
     if images.is_empty() {
         bail!("the backup has no images of {}", args.repository);
     }
-    if let Some(policy) = saved.denying_policy()?
-        && !args.has_repository()?
-    {
-        let name = &args.repository;
-        bail!(
-            "nothing was restored: without its policy, {name} would be open to callers that were denied. Run `shoal repo \
-             create {name}`, set this with `aws ecr set-repository-policy`, and repeat the command: {policy}"
-        );
-    }
-    warn("the settings of the repository, such as immutable tags, are not restored");
-    for digest in saved.protected_images(runtime::wall_clock::now_ms())? {
-        warn(&format!(
-            "rules can delete a restored image until you run `shoal image protect {}@{digest}` again",
-            args.repository
-        ));
-    }
+    let saved = cli::SavedContents {
+        settings: saved.settings()?,
+        protected_until_ms: saved.protected_until_ms()?,
+        images,
+        now_ms: runtime::wall_clock::now_ms(),
+    };
     match source
         .blobs
         .as_ref()
         .context("the backup was saved with --no-blobs: give --blobs, a directory that has its blobs")?
     {
-        BlobSource::Directory(dir) => Ok(cli::restore_repository(args, dir, &images)),
+        BlobSource::Directory(dir) => Ok(cli::restore_repository(args, dir, &saved)),
         bucket @ BlobSource::Bucket(..) => {
             let advice = "the blobs cannot be downloaded to a temporary directory, which TMPDIR chooses";
             let dir = tempfile::TempDir::with_prefix("shoal-").context(advice)?;
-            runtime.block_on(download_blobs(bucket, &source.file, &images, dir.path())).context(advice)?;
-            Ok(cli::restore_repository(args, dir.path(), &images))
+            runtime
+                .block_on(download_blobs(bucket, &source.file, &saved.images, dir.path()))
+                .context(advice)?;
+            Ok(cli::restore_repository(args, dir.path(), &saved))
         }
     }
 }

@@ -438,24 +438,20 @@ impl Case<'_> {
         if ["cache-", "helm", "artifact"].iter().any(|kind| name.starts_with(kind)) {
             return assert_eq!(self.active("kept"), kept, "{name}");
         }
-        // These have just come without a tag, so they may belong to a push that is still running.
-        let is_arriving = |row: &Row| row.role == Leftover && row.tag.is_none();
-        assert_eq!(self.active("kept"), self.expected(is_arriving), "{name}");
+        // Leftovers and images with a subject are counted by themselves.
+        let stays = |row: &Row| row.role == Leftover || row.name == "lazy";
+        assert_eq!(self.active("kept"), self.expected(stays), "{name}");
         batch::set_storage_class(self.control, self.root, &self.id("kept"), &image, StorageClass::Active)
             .await
             .expect(name)
             .expect(name);
-        assert_eq!(self.active("kept"), self.expected(|row| row.is_copied || is_arriving(row)), "{name}");
+        assert_eq!(self.active("kept"), self.expected(|row| row.is_copied || stays(row)), "{name}");
 
         let newest = Case { built: build(&[Row { name: "newest", tag: Some("v3"), ..PLAIN }]), ..newer };
         tokio::time::sleep(Duration::from_millis(2)).await;
         newest.push("kept", PutSource::Cluster).await;
         self.keep_last("kept", json!({"type": "expire"})).await;
-        assert_eq!(
-            (self.active("kept"), newest.active("kept").len()),
-            (self.expected(is_arriving), 1),
-            "{name}"
-        );
+        assert_eq!((self.active("kept"), newest.active("kept").len()), (self.expected(stays), 1), "{name}");
     }
 
     async fn check_deletion(&self) {

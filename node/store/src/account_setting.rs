@@ -4,12 +4,11 @@ use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::identity::RegistryId;
-use proto::lifecycle::{LifecyclePolicy, LifecyclePolicyError};
 use proto::policy::Extensions;
 use serde_json::Value;
 
 use crate::Store;
-use crate::error::{RefusableResult, Result};
+use crate::error::Result;
 
 /// Whether a push can mount blobs from other repositories.
 const BLOB_MOUNTING: &str = "BLOB_MOUNTING";
@@ -59,21 +58,6 @@ impl AccountSettings {
     pub fn extensions(self) -> Extensions {
         if self.is_strict { Extensions::Refused } else { Extensions::Allowed }
     }
-}
-
-/// Whether new lifecycle policies may have `sinceImageUntagged`, `countBy` and `otherTags`.
-pub fn accepts_usage_options(store: &Store, registry: &RegistryId) -> Result<bool> {
-    Ok(!account_settings(store, registry)?.is_strict)
-}
-
-/// Parses a lifecycle policy that a client sends. Refuses what the registry does not support.
-pub fn parse_lifecycle_policy(
-    store: &Store,
-    registry: &RegistryId,
-    text: &str,
-) -> RefusableResult<LifecyclePolicy, LifecyclePolicyError> {
-    let parsed = LifecyclePolicy::parse(text, account_settings(store, registry)?.extensions());
-    Ok(parsed.and_then(LifecyclePolicy::check_patterns))
 }
 
 pub fn account_settings(store: &Store, registry: &RegistryId) -> Result<AccountSettings> {

@@ -122,7 +122,7 @@ fn create_command(repository: RepositoryId, template: Option<CreationTemplate>) 
     CreateRepository { repository, settings, documents }
 }
 
-fn template(
+pub fn template(
     reader: &StateReader,
     repository: &RepositoryId,
     scenario: Scenario,

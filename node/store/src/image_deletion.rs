@@ -1,13 +1,12 @@
 //! Plans the deletion of an image as users see it: an index with its images, and an image with its attached artifacts.
 //!
-//! OCI and ECR clients delete single manifests instead, and bypass the trash.
+//! OCI and ECR clients delete single manifests instead.
 
 use std::collections::BTreeSet;
 
 use cluster::StateReader;
-use cluster_core::command::image::ImageCommand;
 use cluster_core::command::removal::{Planned, Removal, RemoveImage};
-use cluster_core::command::{Author, ImageRefusal, Response};
+use cluster_core::command::{Author, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Cause;
 use cluster_core::state;
@@ -18,8 +17,8 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 
 use crate::delete::wait_until_applied;
-use crate::error::{RefusableResult, RegistryError, Result};
-use crate::removal::remove;
+use crate::error::{RefusableResult, Result};
+use crate::removal::{drop_trashed, remove};
 use crate::{BATCH_SIZE, Store, keep_settings};
 
 /// A planned deletion, or its result.
@@ -39,6 +38,11 @@ pub enum DeletionRefusal {
 }
 
 impl ImageDeletion {
+    /// Whether it only frees the name of an immutable tag that a rule has deleted.
+    pub fn is_of_reserved_tag(&self) -> bool {
+        self.command.image.is_none()
+    }
+
     /// Plans the deletion of a tag or an image. The last tag takes its image along, unless an index contains that.
     /// `removal` is [`Removal::Trash`] or [`Removal::Delete`]. Blocks.
     pub fn plan(
@@ -52,6 +56,17 @@ impl ImageDeletion {
             Reference::Digest(digest) => Some(*digest),
             Reference::Tag(tag) => state::tag::tag(reader, repository, tag)?.map(|record| record.digest),
         };
+        if let (Reference::Tag(tag), None, Cause::User) = (image, digest, &cause)
+            && let Some(digest) = state::image::reserved_for(reader, repository, tag)?
+        {
+            let command = RemoveImage::of_user(repository.clone(), None, Removal::Tags(vec![tag.clone()]));
+            return Ok(Ok(Self {
+                digest,
+                removed_tags: vec![tag.clone()],
+                remaining_tags: Vec::new(),
+                command,
+            }));
+        }
         let found =
             digest.map(|digest| state::manifest::manifest(reader, repository, &digest)).transpose()?;
         let Some(digest) = digest.filter(|_| found.flatten().is_some()) else {
@@ -66,6 +81,9 @@ impl ImageDeletion {
         if let Reference::Tag(tag) = image
             && (tags.len() > 1 || reasons.iter().any(|reason| matches!(reason, KeepReason::InIndex(_))))
         {
+            if state::image::is_protected_tag(reader, &command.repository, tag)? {
+                return Ok(Err(DeletionRefusal::Kept(KeepReason::Protected)));
+            }
             let remaining_tags = tags.into_iter().filter(|other| other != tag).collect();
             (command.removal, command.image) = (Removal::Tags(vec![tag.clone()]), Some(digest.into()));
             return Ok(Ok(Self { digest, removed_tags: vec![tag.clone()], remaining_tags, command }));
@@ -133,14 +151,4 @@ pub async fn drop_deleted(store: &Store, deletion: &ImageDeletion) -> Result<()>
         try_join_all(batch.iter().map(|manifest| drop_trashed(store, repository, manifest))).await?;
     }
     Ok(())
-}
-
-/// Permanently deletes one image if it is in the trash.
-#[boxed]
-pub async fn drop_trashed(store: &Store, repository: &RepositoryId, digest: &Digest) -> Result<()> {
-    let command = ImageCommand::DeleteTrash { repository: repository.clone(), digest: *digest };
-    match store.metadata.propose(command.into()).await? {
-        Response::Dropped | Response::NotFound => Ok(()),
-        _ => Err(RegistryError::Unexpected),
-    }
 }

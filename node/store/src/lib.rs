@@ -34,6 +34,7 @@ mod rate;
 pub mod recall;
 pub mod removal;
 pub mod replication_rules;
+pub mod repository_steps;
 pub mod safety;
 mod staging;
 pub mod stale_tag;

@@ -36,7 +36,7 @@ pub async fn store_manifest(
     {
         return Ok(Err(ManifestRefusal::Recalled(recalled)));
     }
-    if matches!(source, PutSource::Oci { .. } | PutSource::Ecr | PutSource::Copy(_))
+    if matches!(source, PutSource::Oci { .. } | PutSource::Ecr | PutSource::Copy(_) | PutSource::List(_))
         && let Err(refusal) = make_layers_safe(store, repository, &put.manifest).await?
     {
         return Ok(Err(refusal));

@@ -23,12 +23,14 @@ pub(crate) async fn propose_manifest(
     by: &Author,
 ) -> Result<Response> {
     match source {
-        PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) | PutSource::Trash => {
-            match propose_push(store, repository, command, by).await? {
-                Response::RepositoryRefused(refusal) => Err(creation_error(store, repository, refusal)),
-                response => Ok(response),
-            }
-        }
+        PutSource::Oci { .. }
+        | PutSource::Cluster
+        | PutSource::Copy(_)
+        | PutSource::List(_)
+        | PutSource::Trash => match propose_push(store, repository, command, by).await? {
+            Response::RepositoryRefused(refusal) => Err(creation_error(store, repository, refusal)),
+            response => Ok(response),
+        },
         PutSource::Ecr | PutSource::Upstream(_) | PutSource::Import { .. } => {
             Ok(propose(store, command.with_author(by)).await?)
         }
@@ -48,7 +50,7 @@ pub(crate) async fn put_command(
             let last_pull_ms = match times.last_pull {
                 LastPull::Never => None,
                 LastPull::At(time_ms) => Some(time_ms),
-                // Becomes the log time. Otherwise rules about unpulled images would delete those that are in use.
+                // With `None`, rules about unpulled images would delete those that are in use.
                 LastPull::Unknown => Some(u64::MAX),
             };
             let (manifest, import) = (put.into_fields(repository, Some(origin)), name.clone());
@@ -63,7 +65,9 @@ pub(crate) async fn put_command(
         PutSource::Ecr => PushRules::Ecr,
         PutSource::Upstream(_) => PushRules::Upstream,
         PutSource::Trash => PushRules::Trash,
-        PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) => PushRules::Oci,
+        PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) | PutSource::List(_) => {
+            PushRules::Oci
+        }
     };
     // An image that is stored already keeps its origin.
     let is_new = state::manifest::manifest(&store.metadata.read_local()?, repository, &put.digest)?.is_none();
@@ -95,6 +99,9 @@ pub fn put_result(
         Response::SizeMismatch(sizes) => ManifestRefusal::SizeMismatch(sizes),
         Response::ConditionFailed { current } => ManifestRefusal::ConditionFailed(current),
         Response::TagImmutable { tag } => ManifestRefusal::TagImmutable(tag),
+        Response::ImageRefused(ImageRefusal::TagKept { tag, reason }) => {
+            ManifestRefusal::TagKept { tag, reason }
+        }
         // `NotFound`: the import that has fetched the manifest was removed meanwhile.
         Response::ImageRefused(ImageRefusal::NoRepository | ImageRefusal::NotFound) => {
             ManifestRefusal::NoRepository

@@ -12,7 +12,7 @@ use crate::Store;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the quota {quota} does not allow this (used: {}, allowed: {}){trash}; an administrator can raise it with: {command}",
+    "the quota {quota} does not allow this (used: {}, allowed: {}); an administrator can raise it with: {command}",
     quota.format_exactly(*used),
     quota.format_exactly(*allowed)
 )]
@@ -21,8 +21,6 @@ pub struct ExceededQuota {
     used: u64,
     allowed: u64,
     command: String,
-    /// Remark that deleted images count, or nothing.
-    trash: String,
 }
 
 impl ExceededQuota {
@@ -48,7 +46,7 @@ impl ExceededQuota {
             None => state::quota::limit(reader, registry, quota)?,
         };
         let command = raising_command(reader, registry, quota, repository.map(ToString::to_string))?;
-        Ok(Self { quota, used, allowed, command, trash: String::new() })
+        Ok(Self { quota, used, allowed, command })
     }
 }
 
@@ -86,7 +84,7 @@ pub fn exceeded_quota(
         (Quota::Images, _) => state::image::image_count(&reader, repository)?,
         (Quota::Tags, Some(image)) => state::tag::tags_of_manifest(&reader, repository, image)?.len() as u64,
         (Quota::RepositoryBytes, _) => state::usage::repository_bytes(&reader, repository)?,
-        (Quota::Bytes, _) => state::usage::registry_bytes(&reader, &repository.registry)?.bytes,
+        (Quota::Bytes, _) => state::usage::used_bytes(&reader, &repository.registry, "*")?,
         // The other quotas do not limit a total, so there is no usage to report.
         _ => 0,
     };
@@ -98,17 +96,6 @@ pub fn exceeded_quota(
         (exceeded.used, exceeded.allowed) = (prefix.used, prefix.limit);
         let pattern = Some(format!("'{}'", prefix.pattern));
         exceeded.command = raising_command(&reader, &repository.registry, quota, pattern)?;
-    }
-    let has_trash = !state::image::trash(&reader, repository, None, 1)?.items.is_empty();
-    // The trash of any repository counts for the registry.
-    if quota == Quota::Bytes || (quota == Quota::RepositoryBytes && has_trash) {
-        let name = if has_trash { repository.name.as_str() } else { "REPOSITORY" };
-        let registry = registry_option(&reader, &repository.registry)?;
-        exceeded.trash = format!(
-            "; deleted images count while they are in the trash: `shoal image trash {name}{registry}` lists them, \
-             and `shoal image delete {name}@DIGEST --permanent{registry}` removes one; the platforms of deleted images count \
-             too, and `shoal image list {name} --parts{registry}` shows these leftovers"
-        );
     }
     Ok(exceeded)
 }

@@ -119,11 +119,12 @@ async fn propose_removal(
     }
 }
 
-/// Deletes a file or a report that the cluster has made itself, without an event.
+/// Deletes a file or a report that the cluster has made itself, for good and without an event.
 #[boxed]
 pub async fn delete_own_manifest(store: &Store, repository: &RepositoryId, digest: Digest) -> Result<()> {
     let command = RemoveImage::of_user(repository.clone(), Some(digest), Removal::Delete);
-    remove(store, command, None).await.map(drop)
+    _ = remove(store, command, None).await?;
+    drop_trashed(store, repository, &digest).await
 }
 
 /// Returns the manifest that a command names, unless it takes only tags.
@@ -161,4 +162,14 @@ fn batches(
         }
     }
     Ok(batches)
+}
+
+/// Permanently deletes one image if it is in the trash.
+#[boxed]
+pub async fn drop_trashed(store: &Store, repository: &RepositoryId, digest: &Digest) -> Result<()> {
+    let command = ImageCommand::DeleteTrash { repository: repository.clone(), digest: *digest };
+    match store.metadata.propose(command.into()).await? {
+        Response::Dropped | Response::NotFound => Ok(()),
+        _ => Err(RegistryError::Unexpected),
+    }
 }

@@ -4,6 +4,7 @@ use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestRecord;
 use cluster_core::state::{self, StateResult};
+use proto::copied::Copied;
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 
@@ -14,6 +15,7 @@ pub struct StoredManifest {
     pub record: ManifestRecord,
     /// Bytes of the manifest, as they were pushed.
     pub content: Vec<u8>,
+    pub pushes: Copied,
 }
 
 impl StoredManifest {
@@ -23,9 +25,10 @@ impl StoredManifest {
         repository: &RepositoryId,
         digest: &Digest,
     ) -> StateResult<Option<Self>, StateReader> {
-        let record = state::image::manifest_to_copy(reader, repository, digest)?;
+        let Some(image) = state::image::image(reader, repository, digest)? else { return Ok(None) };
+        let record = state::manifest::manifest_with_late_layers(reader, repository, digest)?;
         let content = state::manifest::manifest_content(reader, repository, digest)?;
-        Ok(record.zip(content).map(|(record, content)| Self { record, content }))
+        Ok(record.zip(content).map(|(record, content)| Self { record, content, pushes: image.pushes() }))
     }
 
     pub fn parse(&self) -> Result<Manifest> {

@@ -1,6 +1,7 @@
 //! Takes manifests out of the trash.
 
-use cluster_core::command::{Author, Condition};
+use cluster_core::command::image::ImageCommand;
+use cluster_core::command::{Author, Command, Condition};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::image::trashed_manifest;
@@ -9,9 +10,9 @@ use proto::image_manifests::is_own_tag;
 use proto::manifest::Manifest;
 use proto::name::Tag;
 
-use crate::Store;
 use crate::error::{RefusableResult, RegistryError};
 use crate::manifest_put::{ManifestPut, ManifestRefusal};
+use crate::{BATCH_SIZE, Store, propose_all};
 
 /// Attempts to restore a manifest. An attempt fails if a client pushes one of its tags meanwhile.
 const MAX_ATTEMPTS: usize = 5;
@@ -37,11 +38,25 @@ pub(crate) async fn restore_with<F: Future<Output = RefusableResult<(), Manifest
         for tag in record.tags {
             // Attached manifests are found by their fallback tags only.
             let is_wanted = own_tags.is_none_or(|own| own.contains(&tag)) || !is_own_tag(&tag, digest);
-            if is_wanted && state::tag::tag(&reader, repository, &tag)?.is_none() {
+            if is_wanted
+                && state::tag::tag(&reader, repository, &tag)?.is_none()
+                && state::image::pin_obstacle(&reader, repository, &tag, digest)?.is_none()
+            {
                 tags.push(tag);
             }
         }
+        let mut links = Vec::new();
+        for blob in record.blobs {
+            let is_needed =
+                state::blob::link(&reader, repository, &blob)?.is_some_and(|link| link.references > 0);
+            links.extend(
+                (!is_needed).then(|| ImageCommand::LinkBlob { repository: repository.clone(), digest: blob }),
+            );
+        }
         drop(reader);
+        for batch in links.chunks(BATCH_SIZE) {
+            propose_all(&store.metadata, batch.iter().cloned().map(Command::from)).await?;
+        }
         let manifest = Manifest::parse(Some(&record.media_type), &content);
         let mut manifest = manifest.map_err(|_| RegistryError::Unexpected)?;
         // A cache may not have had all layers. It fetches them when they are pulled.

@@ -188,7 +188,11 @@ impl<'a> Run<'a> {
                     fetched::store_fetched(upstreams.store(), upstream, Fetched::Manifest(*fetched)).await?;
                 match put_result(upstreams.store(), repository, &digest, response)? {
                     Ok(()) => self.answers.has_stored = true,
-                    Err(ManifestRefusal::ConditionFailed(_) | ManifestRefusal::TagImmutable(_)) => {}
+                    Err(
+                        ManifestRefusal::ConditionFailed(_)
+                        | ManifestRefusal::TagImmutable(_)
+                        | ManifestRefusal::TagKept { .. },
+                    ) => {}
                     Err(refusal) => return Err(refusal.into()),
                 }
             }

@@ -95,4 +95,7 @@ pub struct EventInfo {
     /// Registry from which a replication copied this change, as `account/region`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicated_from: Option<String>,
+    /// Whether the image or the tag came back from the trash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_trash: bool,
 }

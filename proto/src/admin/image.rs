@@ -38,6 +38,9 @@ pub struct Protection {
     pub target: String,
     /// End of the protection in log time, milliseconds since 1970. Absent: it has no end, or the request ended it.
     pub until_ms: Option<u64>,
+    /// The named tag, which neither moves nor goes now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
     /// Digests of the image's platforms that the repository lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_platforms: Vec<String>,

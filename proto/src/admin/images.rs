@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::event::EventInfo;
 use super::gate::GateCheck;
 use super::repositories::FreedSpace;
+use crate::copied::Copied;
 use crate::finding::Severity;
 use crate::role::Role;
 
@@ -80,6 +81,9 @@ pub struct ImageInfo {
     /// Time of the latest push, such as that of a new tag, if there were several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pushed_again_ms: Option<u64>,
+    /// Time of the last push anywhere, by which lifecycle rules count. A new tag and a restore are pushes too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_pushed_ms: Option<u64>,
     /// ARN of the user who pushed the image. Absent: unknown, as for images that were pushed to an older release, or
     /// hidden from callers of another account.
     pub pushed_by: Option<String>,
@@ -108,13 +112,18 @@ pub struct ImageInfo {
     pub protected_until_ms: Option<u64>,
 }
 
-/// Age of an image that was imported without the time of its push. It travels with every copy, as other ages do.
-pub const UNKNOWN_AGE_MS: u64 = 0;
+impl ImageInfo {
+    pub fn pushes(&self) -> Copied {
+        Copied {
+            first_push_ms: self.first_pushed_ms.unwrap_or(self.pushed_ms),
+            last_push_ms: self.last_pushed_ms.or(self.pushed_again_ms).unwrap_or(self.pushed_ms),
+        }
+    }
+}
 
-/// Sorts images by their latest pushes, the newest first. Copies that arrive in the reverse order keep their ages too, so
-/// retention ranks them as it did at their source.
+/// Sorts images by their last pushes, the newest first.
 pub fn sort_by_latest_push(images: &mut [ImageInfo]) {
-    images.sort_by_key(|image| std::cmp::Reverse(image.pushed_ms.max(image.pushed_again_ms.unwrap_or(0))));
+    images.sort_by_key(|image| std::cmp::Reverse(image.pushes().last_push_ms));
 }
 
 /// Parameters of `GET /api/v1/images/show`.
@@ -300,6 +309,9 @@ pub struct ImageDeletion {
     pub remaining_tags: Vec<String>,
     /// Digests of all manifests that were deleted: the image, its platforms and attached artifacts.
     pub deleted: Vec<String>,
+    /// Whether a lifecycle rule had deleted the immutable tag already, so that only its name is freed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_reserved: bool,
     /// End of the time in which the image can be restored from the trash. Absent: it cannot be restored, or it was not
     /// deleted.
     pub restorable_until_ms: Option<u64>,

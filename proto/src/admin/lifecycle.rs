@@ -31,7 +31,7 @@ pub struct LifecyclePlan {
     pub untag: u64,
     /// The counts without platforms and attachments.
     pub whole_images: PlannedImages,
-    /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
+    /// Always true.
     #[serde(default)]
     pub accepts_usage_options: bool,
     /// Number of images that were kept because they changed after the plan was made.
@@ -58,7 +58,26 @@ pub struct ImageDecision {
     pub belongs_to: Option<String>,
 }
 
-/// Expired images that can be restored.
+/// Parameters of `DELETE /api/v1/trash`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TrashEmptying {
+    /// Only report what would be deleted.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What the trash of the whole cluster has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TrashContents {
+    /// Without those of deleted repositories.
+    pub manifests: u64,
+    pub repositories: u64,
+    /// Size of the blobs that nothing else needs.
+    pub bytes: u64,
+}
+
+/// Deleted images that can be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trash {
     /// Sorted by digest.

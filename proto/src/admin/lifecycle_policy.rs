@@ -37,7 +37,7 @@ pub struct LifecyclePolicyInfo {
 pub struct LifecyclePatterns {
     /// Policy documents by pattern of repository names, such as `team/*`. The most specific pattern applies.
     pub patterns: BTreeMap<String, String>,
-    /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
+    /// Always true.
     pub accepts_usage_options: bool,
 }
 
@@ -52,6 +52,13 @@ pub struct NewRetention {
     pub rules: SimpleRules,
     /// Policy document of Amazon ECR as JSON text, instead of `rules`.
     pub policy: Option<String>,
+    /// Whether the rules are added to those of each repository, instead of replacing them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adds: bool,
+    /// Number of a rule to remove, instead of `rules` and `policy`. For a pattern, this is its number in the policy for
+    /// future repositories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removes: Option<u32>,
     /// Whether the policy may be one that would now delete all images of a repository.
     #[serde(default)]
     pub allow_delete_all: bool,
@@ -63,13 +70,13 @@ pub struct NewRetention {
 /// Response to [`NewRetention`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Retention {
-    /// Policy document as JSON text.
+    /// Policy document as JSON text: that of the named repository, or of future ones. Empty: no rule is left.
     pub policy: String,
     /// Sorted by name.
     pub repositories: Vec<RepositoryRetention>,
     /// Whether future repositories get the policy.
     pub covers_future: bool,
-    /// Whether `rules` have the meaning that they have in a registry that is not strict.
+    /// Always true.
     pub accepts_usage_options: bool,
 }
 

@@ -118,9 +118,12 @@ pub struct TwoRegions {
 pub struct RepositoryDeletionQuery {
     pub registry: Option<String>,
     pub name: String,
-    /// Also delete a repository that has images. They cannot be restored.
+    /// Also delete a repository that has images.
     #[serde(default)]
     pub force: bool,
+    /// Delete it without moving it to the trash. If the name has no repository, delete those in the trash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub permanent: bool,
     /// Only report what would be deleted.
     #[serde(default)]
     pub dry_run: bool,
@@ -136,6 +139,84 @@ pub struct RepositoryDeletion {
     #[serde(default)]
     pub whole_images: Option<u64>,
     pub freed: FreedSpace,
+    /// End of the time in which the repository can be restored. Absent: it cannot.
+    #[serde(default)]
+    pub restorable_until_ms: Option<u64>,
+}
+
+/// Body of `POST /api/v1/repositories/undo`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RepositoryUndo {
+    pub registry: Option<String>,
+    pub name: String,
+    /// Time of the deletion to undo, as a dry run reports it. Absent: the last one.
+    pub deleted_ms: Option<u64>,
+    /// Only report what would be restored.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RepositoryRestored {
+    pub name: String,
+    pub deleted_ms: u64,
+    /// Number of images, platforms and attachments.
+    pub manifests: u64,
+    /// False: a repository of this name exists. It gets the images, and keeps its settings.
+    pub is_new: bool,
+    /// Tags that name other images there, and stay with these.
+    pub taken_tags: Vec<String>,
+}
+
+/// The settings that belong to a repository, and not to its name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct OwnSettings {
+    pub tag_mutability: TagMutability,
+    /// Filters for the tags to which the opposite of `tag_mutability` applies.
+    pub mutability_exceptions: Vec<String>,
+    pub scans_on_push: bool,
+    pub in_two_regions: bool,
+    pub resource_tags: std::collections::BTreeMap<String, String>,
+    /// Access policy, as JSON text.
+    pub policy: Option<String>,
+    /// As JSON text.
+    pub lifecycle_policy: Option<String>,
+}
+
+/// Body of `POST /api/v1/repositories/like`. A repository that exists keeps its settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RepositoryLike {
+    pub registry: Option<String>,
+    pub name: String,
+    pub source: SettingsSource,
+    /// Only check the request, and report what it would do.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum SettingsSource {
+    /// A repository that is renamed.
+    Repository { registry: Option<String>, name: String },
+    /// A backup. Its lifecycle policy is paused.
+    Saved(OwnSettings),
+}
+
+/// Response to [`RepositoryLike`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingsTaken {
+    /// False: the repository exists, and keeps its settings.
+    pub is_new: bool,
+    /// Rules that apply only to the former name.
+    pub lost: Vec<super::rules::AppliedRule>,
+    /// Rules that apply only to the new name.
+    pub gained: Vec<super::rules::AppliedRule>,
+    /// Job of the restored lifecycle policy.
+    pub paused_job: Option<String>,
 }
 
 /// Disk space freed by a deletion.

@@ -83,9 +83,6 @@ impl RuleKind {
         [Self::Immutable, Self::Gate, Self::Retention, Self::Quota, Self::Scanning, Self::Pull];
 }
 
-/// Text of the rule for the policy of a repository that has a Deny.
-pub const DENYING_POLICY: &str = "its policy denies some requests, and may allow more: see `shoal who-can`";
-
 /// A rule that applies to a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedRule {

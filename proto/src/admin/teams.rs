@@ -42,6 +42,9 @@ pub struct TeamDetails {
     pub days: Vec<UsageRow>,
     /// Quotas that were set for its repositories, or for a prefix that has them.
     pub quotas: Vec<RepositoryQuota>,
+    /// A sentence for each quota of the team that is nearly used up.
+    #[serde(default)]
+    pub nearly_full: Vec<String>,
     /// Robot tokens of its repositories that end within 7 days, or have ended that recently.
     pub expiring_robots: Vec<RobotTokenInfo>,
 }
@@ -55,7 +58,7 @@ pub struct TeamRepository {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TeamFigures {
-    /// A layer counts once in each repository, as for quotas.
+    /// A layer counts once in each repository.
     pub size_bytes: u64,
     /// In the last 30 days.
     pub pulls: u64,

@@ -166,7 +166,7 @@ names! {
     UpdatePullThroughCacheRule
     /// Test whether the upstream registry of a cache responds.
     ValidatePullThroughCacheRule
-    /// Set the policy of a registry.
+    /// Set the policy of a registry. Also restore a deleted repository.
     PutRegistryPolicy
     /// Read the policy of a registry.
     GetRegistryPolicy

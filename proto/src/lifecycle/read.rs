@@ -22,6 +22,7 @@ const ANY_OF: &str = "anyTagPatternList";
 const EXCLUDE: &str = "excludeTagPatternList";
 const ARTIFACT_TYPES: &str = "artifactTypeList";
 const COUNT_BY: &str = "countBy";
+const SINCE_UNTAGGED: &str = "sinceImageUntagged";
 /// Name of our extension in actions.
 const OTHER_TAGS: &str = "otherTags";
 
@@ -46,12 +47,11 @@ impl LifecyclePolicy {
             1..=MAX_RULES => {}
             found => return Err(LifecyclePolicyError::Long { most: MAX_RULES, found }),
         }
-        let has_extensions = rules.iter().any(|value| rule(value, Extensions::Refused).is_err());
         let mut rules: Vec<Rule> =
             rules.iter().map(|value| rule(value, extensions)).collect::<Result<_, _>>()?;
         rules.sort_by_key(|rule| rule.priority);
         rule_conflicts::check(&rules)?;
-        Ok(Self { rules, has_extensions })
+        Ok(Self { rules })
     }
 }
 
@@ -146,14 +146,22 @@ fn selection(
     check_no_null(members)?;
     let classes = [StorageClass::Active, StorageClass::Archived];
     let class = members.get("storageClass").map(|value| choice(value, &["standard", "archive"], &classes));
-    Ok(Selection {
+    let selection = Selection {
         tags: tags(members)?,
         excluded: members.get(EXCLUDE).map_or(Ok(Vec::new()), texts)?,
         artifact_types: members.get(ARTIFACT_TYPES).map_or(Ok(Vec::new()), texts)?,
         class: class.transpose()?.unwrap_or_default(),
         count: if keeps_all { Count::ImagesMoreThan(MAX_NUMBER) } else { count(members, extensions)? },
-        counts_use: has_option(members, COUNT_BY, &["lastUse"])?,
-    })
+    };
+    if has_option(members, COUNT_BY, &["lastUse"])? && selection.count.days().is_some() {
+        return Err(LifecyclePolicyError::CountBy);
+    }
+    if members.get("countType").is_some_and(|count| count == SINCE_UNTAGGED)
+        && selection.tags != TagStatus::Untagged
+    {
+        return Err(LifecyclePolicyError::UntaggedCount);
+    }
+    Ok(selection)
 }
 
 fn tags(members: &Members) -> Result<TagStatus, LifecyclePolicyError> {
@@ -187,7 +195,7 @@ fn count(members: &Members, extensions: Extensions) -> Result<Count, LifecyclePo
         "imageCountMoreThan" => (Count::ImagesMoreThan, false),
         "sinceImagePushed" => (Count::DaysSincePushed, true),
         "sinceImagePulled" => (Count::DaysSincePulled, true),
-        "sinceImageUntagged" if extensions == Extensions::Allowed => (Count::DaysSinceUntagged, true),
+        SINCE_UNTAGGED if extensions == Extensions::Allowed => (Count::DaysSincePushed, true),
         "sinceImageTransitioned" => (Count::DaysSinceTransitioned, true),
         _ => return Err(LifecyclePolicyError::Shape),
     };
@@ -202,13 +210,7 @@ fn check_combination(
     action: Option<Action>,
     extensions: Extensions,
 ) -> Result<(), LifecyclePolicyError> {
-    if selection.counts_use && !matches!(selection.count, Count::ImagesMoreThan(_)) {
-        return Err(LifecyclePolicyError::CountBy);
-    }
     match (selection.count, selection.class, action) {
-        (Count::DaysSinceUntagged(_), ..) if selection.tags != TagStatus::Untagged => {
-            Err(LifecyclePolicyError::UntaggedCount)
-        }
         (Count::DaysSinceTransitioned(_), StorageClass::Active, _) => {
             Err(LifecyclePolicyError::TransitionedClass)
         }

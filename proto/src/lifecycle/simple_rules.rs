@@ -23,14 +23,6 @@ pub struct SimpleRules {
 
 refuse_arrays!(SimpleRules);
 
-/// Options that the rules may use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
-    /// For strict registries.
-    Basic,
-    Usage,
-}
-
 /// Parses a time such as `7d` or `2w` into days, the only unit of lifecycle policies.
 pub fn parse_days(text: &str) -> Result<u32, String> {
     let (number, factor) = match text.strip_suffix('w') {
@@ -48,37 +40,43 @@ impl SimpleRules {
     }
 
     /// Returns the text of the policy, or `None` if no rule is given.
-    pub fn document(&self, dialect: Dialect) -> Option<String> {
-        let numbered = self.rules(dialect).into_iter().enumerate().map(|(place, (mut selection, kind))| {
-            let mut action = json!({"type": kind});
-            let deletes_by_tag =
-                !self.tags.is_empty() && kind == "expire" && selection["tagStatus"] == "tagged";
-            if deletes_by_tag && dialect == Dialect::Usage {
-                action["otherTags"] = json!("keep");
-            }
-            if dialect == Dialect::Usage && selection["countType"] == "imageCountMoreThan" {
-                selection["countBy"] = json!("lastUse");
-            }
-            json!({"rulePriority": place + 1, "selection": selection, "action": action})
-        });
+    pub fn document(&self) -> Option<String> {
+        self.text(true)
+    }
+
+    /// Like [`Self::document`], with only the rules that were asked for.
+    pub fn added(&self) -> Option<String> {
+        self.text(false)
+    }
+
+    /// Nodes of level 26 delete more without `countBy` and `sinceImageUntagged`, so these are written.
+    fn text(&self, is_whole_policy: bool) -> Option<String> {
+        let numbered =
+            self.rules(is_whole_policy).into_iter().enumerate().map(|(place, (selection, kind))| {
+                let mut action = json!({"type": kind});
+                if !self.tags.is_empty() && kind == "expire" && selection["tagStatus"] == "tagged" {
+                    action["otherTags"] = json!("keep");
+                }
+                json!({"rulePriority": place + 1, "selection": selection, "action": action})
+            });
         let rules: Vec<Value> = numbered.collect();
         (!rules.is_empty()).then(|| format!("{:#}", json!({"rules": rules})))
     }
 
     /// Returns pairs of selection and action. The first rule that selects an image applies, so rules for untagged
     /// images come first, and rules that keep images come before rules that delete them.
-    fn rules(&self, dialect: Dialect) -> Vec<(Value, &'static str)> {
+    fn rules(&self, is_whole_policy: bool) -> Vec<(Value, &'static str)> {
         let mut rules = Vec::new();
         match (self.untagged_after, self.keep_last) {
             (Some(days), _) => {
-                let since = if dialect == Dialect::Basic { "sinceImagePushed" } else { "sinceImageUntagged" };
-                let count = json!({"countType": since, "countUnit": "days", "countNumber": days});
+                let count =
+                    json!({"countType": "sinceImageUntagged", "countUnit": "days", "countNumber": days});
                 rules.push((merged(json!({"tagStatus": "untagged"}), count), "expire"));
             }
-            // Without this rule, an image would stay forever after its only tag moved to another image. Untagged images
-            // are counted apart from tagged ones. Otherwise the platform images of an index, which have no tags, would
-            // count towards `--keep-last`.
-            (None, Some(number)) if self.tags.is_empty() && self.expire_unpulled_after.is_none() => {
+            // Without this rule, an image would stay forever after its only tag moved to another image.
+            (None, Some(number))
+                if is_whole_policy && self.tags.is_empty() && self.expire_unpulled_after.is_none() =>
+            {
                 rules.push((merged(json!({"tagStatus": "untagged"}), more_than(number)), "expire"));
             }
             _ => {}
@@ -108,7 +106,7 @@ impl SimpleRules {
 }
 
 fn more_than(number: u32) -> Value {
-    json!({"countType": "imageCountMoreThan", "countNumber": number})
+    json!({"countType": "imageCountMoreThan", "countNumber": number, "countBy": "lastUse"})
 }
 
 fn merged(mut one: Value, other: Value) -> Value {
@@ -126,7 +124,7 @@ mod tests {
     use crate::policy::Extensions;
 
     fn words(args: &SimpleRules) -> Vec<String> {
-        let text = args.document(Dialect::Usage).expect("rules");
+        let text = args.document().expect("rules");
         let policy = LifecyclePolicy::parse(&text, Extensions::Allowed).expect("a valid policy");
         policy.rules().iter().map(describe).collect()
     }
@@ -137,8 +135,7 @@ mod tests {
         let expected = [
             "Of the images without a tag, keep the 10 that were pushed last and delete the others.",
             "Of the images with a tag, keep the 10 that were pushed last and delete the others.",
-        ]
-        .map(|rule| format!("{rule} Repeated pushes count too, and in caches pulls."));
+        ];
         assert_eq!(words(&keep_ten), expected);
         let all = SimpleRules {
             keep_last: Some(5),
@@ -148,7 +145,7 @@ mod tests {
         };
         let expected = [
             "Delete images without a tag once they have had none for 7 days.",
-            "Keep the 5 images with a tag that were pushed last. Repeated pushes count too, and in caches pulls.",
+            "Keep the 5 images with a tag that were pushed last.",
             "Delete images that nobody pulled for 90 days.",
         ];
         assert_eq!(words(&all), expected);
@@ -160,16 +157,6 @@ mod tests {
             words(&SimpleRules { expire_unpulled_after: Some(14), tags, ..SimpleRules::default() }),
             expected
         );
-    }
-
-    #[test]
-    fn the_frequent_flags_need_nothing_that_ecr_does_not_know() {
-        for tags in [vec![], vec!["pr-*".to_owned()]] {
-            let args =
-                SimpleRules { keep_last: Some(10), untagged_after: Some(7), tags, ..SimpleRules::default() };
-            let text = args.document(Dialect::Basic).expect("rules");
-            LifecyclePolicy::parse(&text, Extensions::Refused).expect("a policy of Amazon ECR");
-        }
     }
 
     #[test]

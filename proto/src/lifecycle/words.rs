@@ -1,6 +1,6 @@
 //! Describes lifecycle policies in English sentences.
 
-use super::{Action, Count, LifecyclePolicy, MAX_NUMBER, Rule, Selection, StorageClass, TagStatus};
+use super::{Action, Count, LifecyclePolicy, MAX_NUMBER, Rule, StorageClass, TagStatus};
 use crate::policy::Extensions;
 
 /// Describes each rule on its own line.
@@ -22,9 +22,6 @@ pub fn describe_document(text: &str) -> String {
 
 pub fn describe(rule: &Rule) -> String {
     let mut text = main_sentence(rule);
-    if rule.selection.counts_use {
-        text += " Repeated pushes count too, and in caches pulls.";
-    }
     if rule.keeps_other_tags {
         text += " An image with other tags loses only these.";
     }
@@ -32,9 +29,10 @@ pub fn describe(rule: &Rule) -> String {
 }
 
 fn main_sentence(rule: &Rule) -> String {
-    let images = selected(&rule.selection);
+    let images = selected(rule);
+    let is_untagged = rule.selection.tags == TagStatus::Untagged;
     let verb = match rule.action {
-        None => return kept(&images, rule.selection.count),
+        None => return kept(&images, rule.selection.count, is_untagged),
         Some(Action::Expire) => "delete",
         Some(Action::Archive) => "archive",
     };
@@ -43,7 +41,7 @@ fn main_sentence(rule: &Rule) -> String {
         Count::ImagesMoreThan(number) => {
             format!("Of the {images}, keep the {number} that were pushed last and {verb} the others.")
         }
-        Count::DaysSinceUntagged(days) => {
+        Count::DaysSincePushed(days) if is_untagged => {
             format!("{capital} {images} once they have had none for {}.", in_days(days))
         }
         Count::DaysSincePushed(days) => format!("{capital} {images} {} after their push.", in_days(days)),
@@ -57,11 +55,11 @@ fn main_sentence(rule: &Rule) -> String {
 }
 
 /// Describes a rule without an action: it keeps the images that the same rule with an action would not delete.
-fn kept(images: &str, count: Count) -> String {
+fn kept(images: &str, count: Count, is_untagged: bool) -> String {
     match count {
         Count::ImagesMoreThan(MAX_NUMBER) => format!("Keep all {images}."),
         Count::ImagesMoreThan(number) => format!("Keep the {number} {images} that were pushed last."),
-        Count::DaysSinceUntagged(days) => {
+        Count::DaysSincePushed(days) if is_untagged => {
             format!("Keep {images} until they have had none for {}.", in_days(days))
         }
         Count::DaysSincePushed(days) => format!("Keep {images} for {} after their push.", in_days(days)),
@@ -78,7 +76,9 @@ fn in_days(days: u32) -> String {
     if days == 1 { "1 day".to_owned() } else { format!("{days} days") }
 }
 
-fn selected(selection: &Selection) -> String {
+fn selected(rule: &Rule) -> String {
+    let selection = &rule.selection;
+    let between = if rule.takes_any_tag() { " or " } else { " and one like " };
     let class = match selection.class {
         StorageClass::Active => "",
         StorageClass::Archived => "archived ",
@@ -89,12 +89,18 @@ fn selected(selection: &Selection) -> String {
         TagStatus::Patterns(patterns) if patterns.iter().all(|pattern| pattern.as_str() == "*") => {
             " with a tag".to_owned()
         }
-        TagStatus::Patterns(patterns) => format!(" with a tag like {}", list(patterns, " and one like ")),
-        TagStatus::Prefixes(prefixes) => format!(" with a tag like {}*", list(prefixes, "* and one like ")),
-        TagStatus::AnyOf(patterns) => format!(" with a tag like {}", list(patterns, " or ")),
+        TagStatus::Patterns(patterns) | TagStatus::AnyOf(patterns) => {
+            format!(" with a tag like {}", list(patterns, between))
+        }
+        TagStatus::Prefixes(prefixes) => {
+            format!(" with a tag like {}*", list(prefixes, &format!("*{between}")))
+        }
     };
     let excluded = match &selection.excluded[..] {
         [] => String::new(),
+        patterns if selection.tags == TagStatus::Any => {
+            format!(" without a tag like {}", list(patterns, " or "))
+        }
         patterns => format!(" but none like {}", list(patterns, " or ")),
     };
     let kind = match &selection.artifact_types[..] {

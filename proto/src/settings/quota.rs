@@ -18,7 +18,7 @@ pub enum Quota {
     LayerBytes,
     /// Size of all images in a repository. Each layer is counted once.
     RepositoryBytes,
-    /// Size of all repositories in a registry.
+    /// Size of all repositories in a registry, or of those with a prefix. Each layer is counted once.
     Bytes,
     /// Number of creation templates in a registry.
     CreationTemplates,
@@ -26,14 +26,16 @@ pub enum Quota {
     PullThroughCacheRules,
     /// Number of principals in a registry whose pulls are not recorded.
     PullTimeExclusions,
-    /// Hours for which a deleted or expired image can be restored. With 0, there is no trash.
+    /// Hours for which a deleted image or repository can be restored. With 0, there is no trash.
     TrashHours,
+    /// Days after its last pull in which lifecycle rules spare an image. With 0, they spare none.
+    InUseDays,
     /// Requests per second to one node, of all operations together.
     Requests,
 }
 
 impl Quota {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Repositories,
         Self::Images,
         Self::Tags,
@@ -44,6 +46,7 @@ impl Quota {
         Self::PullThroughCacheRules,
         Self::PullTimeExclusions,
         Self::TrashHours,
+        Self::InUseDays,
         Self::Requests,
     ];
 
@@ -63,6 +66,7 @@ impl Quota {
             Self::PullThroughCacheRules => "pull-through-cache-rules",
             Self::PullTimeExclusions => "pull-time-exclusions",
             Self::TrashHours => "trash-hours",
+            Self::InUseDays => "in-use-days",
             Self::Requests => "requests-per-second",
         }
     }
@@ -105,7 +109,8 @@ impl Quota {
             Self::LayerBytes => 52_000 << 20,
             Self::PullThroughCacheRules => 50,
             Self::PullTimeExclusions => 100,
-            Self::TrashHours => 24,
+            Self::TrashHours => 7 * 24,
+            Self::InUseDays => 7,
             Self::RepositoryBytes | Self::Bytes | Self::Requests => Self::UNLIMITED,
         }
     }

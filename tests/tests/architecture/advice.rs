@@ -70,6 +70,10 @@ const ADVICE: &[(ProblemKind, Advice)] = &[
     (AbandonedBackup, NotApplied("the command only shows the backups; the reminder ends after a week")),
     (DeletionsDenied, NotApplied("the command is aws, and only shows the policy of the other account")),
     (PrefetchWithoutNodes, AppliedBy("a_prefetch_rule_without_nodes_is_a_problem_until_it_is_removed")),
+    (
+        QuotaNearlyFull,
+        AppliedBy("a_quota_counts_a_shared_layer_once_and_no_trash_and_warns_the_lead_in_time"),
+    ),
     (RobotExpires, AppliedBy("an_expiring_token_of_another_account_is_revoked")),
     (PasswordExpires, AppliedBy("the_advice_ends_the_problems_of_a_user_who_no_longer_signs_in")),
     (GateWithoutData, AppliedBy("the_advised_download_brings_what_a_gate_lacks")),

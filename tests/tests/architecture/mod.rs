@@ -209,8 +209,13 @@ fn other_crates_store_manifests_only_through_images() {
         line.contains("store::push::") && line.replace("restore_", "").contains("store_manifest")
     };
     files.retain(|(_, code)| code.lines().any(stores));
-    let files: Vec<_> = files.into_iter().map(|(file, _)| file).collect();
-    assert_eq!(files, ["node/core/src/images/change.rs"], "use `images::put`, which knows moves and edges");
+    let mut files: Vec<_> = files.into_iter().map(|(file, _)| file).collect();
+    files.sort();
+    assert_eq!(
+        files,
+        ["node/core/src/images/change.rs", "node/core/src/images/lists.rs"],
+        "use `images::put`, which knows moves and edges"
+    );
 }
 
 /// Calls of methods name no module, so `module_order` would not see a circle through them.

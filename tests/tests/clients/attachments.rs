@@ -174,6 +174,7 @@ fn images_and_charts_keep_their_platforms_and_attachments_on_every_way() {
     for site in [node, &other] {
         command_output(site, DEFAULT_ACCOUNT, &["gate", "set", "*", "--key", &key]);
     }
+    command_output(node, DEFAULT_ACCOUNT, &["quota", "set", "in-use-days", "0"]);
     for (old, new) in old.iter().zip(&new) {
         let (repository, image) = (format!("team/{}", new.name), format!("team/{}:{}", new.name, new.tag));
         old.assert_whole(node, "team");

@@ -76,6 +76,7 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     // It would otherwise last for a year.
     session.call_sts(nodes[1].host(), "Action=GetCallerIdentity").assert_status(400);
     assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_null());
+    shoal(nodes[0], "quota set in-use-days 0");
     shoal(nodes[0], "lifecycle set team/app --keep-last 2 --yes");
     shoal(nodes[0], "lifecycle run team/app --yes");
     assert_eq!(nodes[0].root().tags("team/app"), ["second", "third"]);

@@ -48,6 +48,9 @@ fn blobs_that_nothing_needs_leave_every_disk_after_their_lease() {
 
     clocks.iter().for_each(|clock| set(clock, "+25h"));
     collect(third);
+    assert!(layers(&deleted).iter().all(|digest| copies(&cluster, digest) > 0), "the trash needs them");
+    clocks.iter().for_each(|clock| set(clock, "+8d"));
+    collect(third);
     let unneeded = [layers(&deleted), vec![never_named]].concat();
     wait_until("the files to be deleted", CLUSTER_TIMEOUT, || {
         unneeded.iter().all(|digest| copies(&cluster, digest) == 0)
@@ -254,6 +257,11 @@ fn no_push_loses_a_layer_to_the_collection() {
     let clock = place.path().join("clock");
     set(&clock, "+0");
     let mut cluster = Cluster::start_with(3, |_, options| use_cached_clock_file(options, &clock));
+    assert!(
+        run_shoal(&cluster.nodes[0], &["quota", "set", "trash-hours", &STEP_HOURS.to_string()])
+            .status
+            .success()
+    );
     let kills = if is_full_run() { 60 } else { 2 };
     let shared: Vec<Vec<u8>> = (0..SHARED_LAYERS).map(|_| unique_bytes(20_000)).collect();
     let nodes: Vec<Client> = cluster.nodes.iter().map(Server::root).collect();

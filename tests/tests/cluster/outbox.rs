@@ -333,6 +333,8 @@ fn a_delivery_replaces_no_signatures_and_a_retry_sends_the_whole_image() {
 fn an_outbox_relies_neither_on_layers_nor_on_platforms_that_only_the_cluster_has() {
     let mut cluster = Cluster::start(1);
     let mut edge = edge(&mut cluster, "64MiB");
+    // Otherwise the tag would bring the platforms back.
+    command_output(&cluster.nodes[0], DEFAULT_ACCOUNT, &["quota", "set", "trash-hours", "0"]);
     let unpulled = cluster.nodes[0].root().push_image("team/app", "unpulled");
     let manifests = cluster.nodes[0].root().push_platforms("team/app", "rc");
     let index = tag(&edge, "team/app", "rc");

@@ -95,7 +95,7 @@ fn one_repository_is_restored_into_a_running_cluster() {
     let [_, platform, _] = cluster.nodes[0].root().push_platforms("team/multi", "v1");
     let platform = cluster.nodes[0].root().get(format!("/v2/team/multi/manifests/{platform}")).send().json();
     cluster.nodes[0].root().push_image("team/secret", "v1");
-    cluster.run_shoal(&["image", "protect", "team/lost:v1"]);
+    cluster.run_shoal(&["image", "protect", &format!("team/lost@{}", lost.digest)]);
     let deny = r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "ecr:BatchGetImage"}}"#;
     let (node, input) =
         (&cluster.nodes[0], serde_json::json!({"repositoryName": "team/secret", "policyText": deny}));
@@ -107,14 +107,12 @@ fn one_repository_is_restored_into_a_running_cluster() {
     let mut target = Cluster::start(1);
     let restore =
         |repository| ["backup", "restore-repository", text(&file), repository, "--blobs", text(&blobs)];
-    let open = target.run_shoal(&restore("team/secret"));
-    assert!(!open.status.success() && String::from_utf8_lossy(&open.stderr).contains(deny), "{open:?}");
-    let restored = target.run_shoal(&restore("team/lost"));
-    let said = String::from_utf8_lossy(&restored.stderr);
-    assert!(
-        restored.status.success() && said.contains(&format!("protect team/lost@{}", lost.digest)),
-        "{said}"
-    );
+    for name in ["team/secret", "team/lost"] {
+        let restored = target.run_shoal(&restore(name));
+        assert!(restored.status.success(), "{restored:?}");
+    }
+    target.nodes[0].root().get("/v2/team/secret/manifests/v1").send().assert_status(403);
+    assert!(!target.run_shoal(&["image", "delete", "team/lost:v1", "--yes"]).status.success());
     let client = target.nodes[0].root();
     assert_eq!(client.get("/v2/team/lost/manifests/v1").send().body, lost.manifest);
     let layer = client.get(format!("/v2/team/lost/blobs/{}", sha256(&lost.layer))).send();

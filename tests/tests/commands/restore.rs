@@ -145,8 +145,10 @@ fn a_lost_recovery_key_costs_no_image_and_can_be_replaced() {
     let old = Server::start(ServerOptions::default());
     let (root, image) = (TestUser::root_of(&old), old.root().push_image("team/app", "v1"));
     let home = root.home().display();
+    assert_has(&root.refused(&["backup", "save", &format!("{home}/no-folder/saved")]).1, "create it first");
     // A failed backup has shown the key that it made.
-    let failed = root.run(&["backup", "save", &format!("{home}/no-folder/saved"), "--json"]);
+    let failed =
+        root.run(&["backup", "save", &format!("{home}/first"), "--blobs", &root.file("file", ""), "--json"]);
     assert_eq!(failed.status.code(), Some(1));
     let first = root.file("first.key", &printed_key(&String::from_utf8_lossy(&failed.stderr)));
     let saved: Value =

@@ -21,7 +21,7 @@ pub(crate) const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0
 const SECRET: &str = "a-secret-of-some-length";
 
 /// Topics with the fields of a form, as in a query. In this order, each changes its list.
-const CREATIONS: [(&str, &str); 22] = [
+const CREATIONS: [(&str, &str); 23] = [
     ("users", "do=create&name=bob&password=SECRET"),
     ("users", "do=promote&name=bob"),
     ("users", "do=disable&name=bob"),
@@ -34,6 +34,7 @@ const CREATIONS: [(&str, &str); 22] = [
     ("robots", "do=replace&id=ci&name=ci&hours=24"),
     ("members", "do=add&who=group/dev&permission=delete&repositories=team/old"),
     ("retention", "do=set&repositories=team/*&keep=5&unpulled=30&tags=pr-* rc-*"),
+    ("retention", "do=add&repositories=team/*&untagged=7"),
     ("retention", "do=protect&repositories=team/*&tags=v* rc-*"),
     ("retention", "do=tags&repository=team/app&tags=immutable"),
     ("gates", "do=set&pattern=team/*&mode=warn&severity=critical&fixed=on&open=on&key=KEY"),
@@ -51,7 +52,7 @@ const CREATIONS: [(&str, &str); 22] = [
     ("quotas", "do=set&quota=repositories&limit=500"),
     ("users", "do=create&name=carol"),
 ];
-const REMOVALS: [(&str, &str); 18] = [
+const REMOVALS: [(&str, &str); 19] = [
     ("quotas", "do=reset&quota=bytes&repositories=team/*"),
     ("webhooks", "do=delete&name=chat"),
     ("caches", "do=delete&prefix=hub"),
@@ -59,6 +60,7 @@ const REMOVALS: [(&str, &str); 18] = [
     ("gates", "do=end-exception&pattern=team/*&kind=package&target=zlib"),
     ("gates", "do=delete&pattern=team/*"),
     ("retention", "do=unprotect&repositories=team/*"),
+    ("retention", "do=remove&repositories=team/*&rule=1"),
     ("retention", "do=delete&repositories=team/*"),
     ("robots", "do=revoke&id=ci&name=ci"),
     ("members", "do=remove&who=group/dev&permission=push&repositories=team/*"),
@@ -428,6 +430,8 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         ("retention", "do=set&repositories=payroll/app&keep=1"),
         ("retention", "do=set&repositories=payroll/*&keep=1"),
         ("retention", "do=set&repositories=*&keep=1"),
+        ("retention", "do=add&repositories=payroll/*&untagged=1"),
+        ("retention", "do=remove&repositories=payroll/*&rule=1"),
         ("retention", "do=protect&repositories=payroll/*"),
         ("retention", "do=delete&repositories=payroll/*"),
         ("retention", "do=delete&repositories=payroll/app"),

@@ -13,7 +13,7 @@ use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Api {
+pub(super) enum Api {
     Oci,
     Ecr,
     Admin,
@@ -21,15 +21,15 @@ enum Api {
 }
 
 /// The user alice with her logins for all APIs.
-struct Alice {
-    node: Server,
-    client: Client,
+pub(super) struct Alice {
+    pub(super) node: Server,
+    pub(super) client: Client,
     signed: SigningClient,
     cookie: String,
 }
 
 impl Alice {
-    fn with_policy(statements: &Value) -> Self {
+    pub(super) fn with_policy(statements: &Value) -> Self {
         let node = Server::start(ServerOptions::default());
         let client = create_user(&node, DEFAULT_ACCOUNT, "alice");
         put_policy(
@@ -46,15 +46,15 @@ impl Alice {
         Self { node, client, signed, cookie }
     }
 
-    fn ecr(&self, operation: &str, input: &Value) -> HttpResponse {
+    pub(super) fn ecr(&self, operation: &str, input: &Value) -> HttpResponse {
         self.signed.call(self.node.host(), operation, input)
     }
 
-    fn post(&self, path: &str, document: &Value) -> HttpResponse {
+    pub(super) fn post(&self, path: &str, document: &Value) -> HttpResponse {
         self.client.post(path).header("content-type", "application/json").body(json_bytes(document)).send()
     }
 
-    fn form(&self, path: &str, fields: &[(&str, &str)]) -> HttpResponse {
+    pub(super) fn form(&self, path: &str, fields: &[(&str, &str)]) -> HttpResponse {
         let page = self.node.anonymous().get("/new-repository").header("cookie", &self.cookie).send().text();
         let token = page.split_once("name=\"token\" value=\"").and_then(|(_, rest)| rest.split('"').next());
         let token = [("token", token.expect("the token of the form"))];
@@ -101,7 +101,7 @@ fn create(alice: &Alice, api: Api, name: &str) -> Option<HttpResponse> {
     })
 }
 
-fn delete_tag(alice: &Alice, api: Api, name: &str, tag: &str) -> HttpResponse {
+pub(super) fn delete_tag(alice: &Alice, api: Api, name: &str, tag: &str) -> HttpResponse {
     match api {
         Api::Oci => alice.client.delete(format!("/v2/{name}/manifests/{tag}")).send(),
         Api::Ecr => alice
@@ -111,7 +111,7 @@ fn delete_tag(alice: &Alice, api: Api, name: &str, tag: &str) -> HttpResponse {
     }
 }
 
-fn force_deletion(alice: &Alice, api: Api, name: &str) -> Option<HttpResponse> {
+pub(super) fn force_deletion(alice: &Alice, api: Api, name: &str) -> Option<HttpResponse> {
     match api {
         Api::Ecr => Some(alice.ecr("DeleteRepository", &json!({ "repositoryName": name, "force": true }))),
         Api::Admin => {

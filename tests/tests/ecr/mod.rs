@@ -12,6 +12,7 @@ mod lifecycle;
 mod opentofu;
 mod registry;
 mod replication;
+mod trash;
 mod usage;
 
 use tests::amazon::{access_key, run_aws_client};

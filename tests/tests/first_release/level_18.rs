@@ -17,8 +17,9 @@ fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
     run(&server, &["cache", "remove", "cache"]);
     run(&server, &add);
     assert_eq!(show("cache/base:latest")["kept_because"][0], "no cache can fetch it again");
+    let pushed_ms = show("team/app:v1")["pushed_ms"].as_u64();
     run(&server, &["image", "delete", "team/app:v1", "--yes"]);
     run(&server, &["image", "undo", "team/app:v1"]);
-    assert!(show("team/app:v1")["first_pushed_ms"].is_u64());
+    assert_eq!(show("team/app:v1")["pushed_ms"], pushed_ms.expect("a time"));
     assert_eq!(show("team/app:v1")["has_signature"], true);
 }

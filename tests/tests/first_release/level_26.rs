@@ -108,6 +108,7 @@ fn assert_images_keep_their_rules(node: &Server) {
         let other = root.push_image(repository, "build-3").manifest;
         root.put_manifest(repository, "v1", media_type::IMAGE, &other).assert_status(400);
     }
+    run(node, "quota set in-use-days 0");
     run(node, "lifecycle run payments/api --yes");
     assert_eq!(root.tags("payments/api"), ["build-3", "v1"]);
 

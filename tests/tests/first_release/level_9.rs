@@ -46,6 +46,7 @@ fn stored_lifecycle_policies_delete_what_they_did_before() {
     }
     assert_same_responses(LEVEL_9, &server, "responses");
     server.root().push_image("kept/tags", "pr-3");
+    run(&server, &["quota", "set", "in-use-days", "0"]);
     apply("tags");
     assert_eq!(server.root().tags("kept/tags"), ["pr-2", "pr-3", "v1"]);
 }

@@ -138,6 +138,10 @@ fn difference(recorded: &Value, response: &HttpResponse) -> Option<String> {
     for events in documents.iter_mut().filter_map(|document| document.get_mut("events")?.as_array_mut()) {
         events.retain(|event| event["kind"] != "image.pulled");
     }
+    // No released level had this quota.
+    for quotas in documents.iter_mut().filter_map(|document| document.get_mut("quotas")?.as_array_mut()) {
+        quotas.retain(|quota| quota["name"] != "in-use-days");
+    }
     first_difference(&documents[0], &documents[1])
 }
 

@@ -249,6 +249,37 @@ fn an_edge_that_is_cut_off_judges_a_prefetched_image_that_nobody_has_pulled() {
 }
 
 #[test]
+fn an_edge_that_is_cut_off_judges_the_images_that_it_served_before_the_gate_as_the_cluster_does() {
+    let mut cluster = Cluster::start(1);
+    let edge = cluster.join_edge(&["--stale-tags"]);
+    let node = &mut cluster.nodes[0];
+    import(node);
+    let (root, puller) = (node.root(), puller(node));
+    let at_edge = puller.with_host(edge.host());
+    let expected = [("open", Some(VULNERABILITY)), ("waived", None)];
+    for (name, refusal) in expected {
+        let image = push(&root, name, "v1", "1.0-1");
+        command_output(node, DEFAULT_ACCOUNT, &["scan", "run", &format!("{name}:v1")]);
+        if refusal.is_none() {
+            attach(&root, name, &image, OPEN_VEX, &statement("not_affected", "2026-12-11T00:00:00Z"));
+        }
+        wait_for_refusal(&at_edge, name, "v1", None);
+    }
+    let has_more_than = |bytes| {
+        wait_for("what the gate needs", CLUSTER_TIMEOUT, || match edge.metric("shoal_prefetch_bytes") {
+            kept if kept > bytes && edge.metric("shoal_prefetch_missing_bytes") == 0 => Ok(kept),
+            kept => Err(kept),
+        })
+    };
+    let of_statement = has_more_than(0);
+    gate(node, &["set", "*", "--severity", "low"]).expect("a gate");
+    has_more_than(of_statement);
+    expected.into_iter().for_each(|(name, refusal)| wait_for_refusal(&puller, name, "v1", refusal));
+    node.kill();
+    expected.into_iter().for_each(|(name, refusal)| wait_for_refusal(&at_edge, name, "v1", refusal));
+}
+
+#[test]
 fn a_statement_about_an_index_covers_its_platforms() {
     let node = Server::start(ServerOptions::default());
     let (root, puller) = (node.root(), puller(&node));

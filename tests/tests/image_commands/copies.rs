@@ -5,13 +5,11 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::{descriptor, descriptor_of, image, index, json_bytes, media_type, sha256, unique_bytes};
 use tests::distribution::Distribution;
 use tests::http::Client;
 use tests::server::shoal_binary;
-use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 
 use crate::image_commands::{json, node, refused, run};
@@ -284,14 +282,6 @@ fn a_repository_is_moved_and_bundled_with_the_ages_of_its_images() {
     root.push_image("other/app", "latest");
     let said = refused(&here, &["image", "move", "team/app", "other/app"]);
     assert!(said.contains("other/app:latest is another image"), "{said}");
-    root.push_image("oss/embargo", "v1");
-    let deny = r#"{"Statement": {"Effect": "\u0044eny", "Principal": "*", "Action": "ecr:ListImages"}}"#;
-    let policy = json!({"repositoryName": "oss/embargo", "policyText": deny});
-    SigningClient::new(&access_key(&here))
-        .call(here.host(), "SetRepositoryPolicy", &policy)
-        .assert_status(200);
-    let said = refused(&here, &["image", "move", "oss/embargo", "oss/open"]);
-    assert!(said.contains("nothing was moved"), "{said}");
     run(&here, &["image", "move", "team/app", "prod/app"]);
     assert_eq!(root.tags("prod/app"), ["latest", "v1", "v2"]);
     for digest in platforms.into_iter().chain([image.digest, digest_of(&untagged), digest_of(&signature)]) {

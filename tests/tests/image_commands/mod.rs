@@ -6,7 +6,9 @@ mod copies;
 mod exports;
 mod images;
 mod lifecycle;
+mod quotas;
 mod retention;
+mod travel;
 
 use std::process::Output;
 

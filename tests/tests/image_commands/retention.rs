@@ -41,15 +41,17 @@ fn a_release_only_loses_the_tag_of_its_pull_request_unless_a_document_of_ecr_dec
     let node = node();
     let root = node.root();
     for repository in ["flags", "ecr"] {
-        let [released, ..] = ["pr-1", "pr-2", "pr-3"].map(|tag| root.push_image(repository, tag));
+        let released = root.push_image(repository, "pr-1");
         root.put_image(repository, "v1", &released.manifest);
+        root.push_image(repository, "pr-2");
+        root.push_image(repository, "pr-3");
     }
     let done = clean(&node, "flags", &["--tags", "pr-*", "--keep-last", "1"]);
     assert!(done.contains("1 images deleted, 0 archived, 1 lost tags"), "{done}");
     assert_eq!(root.tags("flags"), ["pr-3", "v1"]);
     run(&node, &["image", "undo", "flags:pr-1"]);
     run(&node, &["job", "run", "lifecycle/000000000000/local/flags", "--wait"]);
-    assert_eq!(root.tags("flags"), ["pr-3", "v1"]);
+    assert_eq!(root.tags("flags"), ["pr-1", "pr-3", "v1"], "a restored tag is a push");
 
     let policy = json!({"rules": [{"rulePriority": 1, "action": {"type": "expire"}, "selection":
         {"tagStatus": "tagged", "tagPatternList": ["pr-*"], "countType": "imageCountMoreThan", "countNumber": 1}}]});
@@ -69,8 +71,46 @@ fn a_release_only_loses_the_tag_of_its_pull_request_unless_a_document_of_ecr_dec
     run(&node, &["lifecycle", "run", "mixed", "--yes"]);
     assert_eq!(root.tags("mixed"), ["chart", "v1"], "a stored rule keeps its meaning");
     let set = run_shoal(&node, &["lifecycle", "set", "flags", "--tags", "pr-*", "--keep-last", "1"]);
-    assert!(set.status.success() && errors(&set).contains("ECR's meaning"), "{set:?}");
-    assert_eq!(json(&node, &["lifecycle", "show", "flags"]), policy);
+    assert!(set.status.success(), "{set:?}");
+    let stored = json(&node, &["lifecycle", "show", "flags"]);
+    assert_eq!(stored["rules"][0]["action"]["otherTags"], "keep", "only ECR's API is strict");
+    let put = json!({"repositoryName": "flags", "lifecyclePolicyText": stored.to_string()});
+    SigningClient::new(&access_key(&node)).call(node.host(), "PutLifecyclePolicy", &put).assert_status(400);
+}
+
+#[test]
+fn single_rules_are_added_to_the_policies_of_a_pattern_and_removed() {
+    let node = node();
+    for tag in ["v1", "v2", "pr-1", "pr-2", "pr-3"] {
+        node.root().push_image("team/app", tag);
+    }
+    node.root().push_image("team/own", "v1");
+    let lifecycle =
+        |line: &str| run(&node, &Vec::from_iter(["lifecycle"].into_iter().chain(line.split(' '))));
+    let rules = |name| json(&node, &["lifecycle", "show", name])["rules"].as_array().map(Vec::len);
+    lifecycle("add team/own --untagged-after 7d");
+    lifecycle("add team/* --keep-last 1 --yes");
+    assert!(
+        lifecycle("add team/* --tags pr-* --keep-last 2 --yes")
+            .contains("2. Of the images with a tag but none like pr-*")
+    );
+    node.root().push_image("team/later", "v1");
+    assert_eq!(["team/app", "team/own", "team/later"].map(rules), [2, 3, 2].map(Some));
+    assert!(
+        refused(&node, &["lifecycle", "add", "team/app", "--keep-last", "5"])
+            .contains("rule 2 already selects")
+    );
+    let plans = json(&node, &["lifecycle", "preview", "team/*"]);
+    assert_eq!(["team/app", "team/own"].map(|name| plans[name]["expire"].clone()), [2, 0]);
+
+    lifecycle("remove team/* --rule 1 --yes");
+    lifecycle("run team/app --yes");
+    assert_eq!(node.root().tags("team/app"), ["pr-1", "pr-2", "pr-3", "v2"]);
+    assert_eq!(["team/app", "team/own"].map(rules), [1, 2].map(Some));
+    assert!(
+        refused(&node, &["lifecycle", "remove", "team/app", "--rule", "2"]).contains("there is no rule 2")
+    );
+    assert_eq!(lifecycle("remove team/app --rule 1"), "team/app has no rules now\n");
 }
 
 #[test]
@@ -135,9 +175,11 @@ fn a_rule_keeps_the_same_releases_after_each_kind_of_copy() {
     let kept = json(&node, &["image", "list", "app", "--registry", replica]);
     assert_eq!([&kept[0]["tags"][0], &kept[1]["tags"][0]], ["v2", "v4"]);
     run(&node, &["lifecycle", "set", "team/*", "--keep-last", "1", "--yes"]);
-    assert!(refused(&node, &["image", "move", "app", "team/app"]).contains("lifecycle policy of team/*"));
+    let asked = errors(&run_shoal(&node, &["image", "move", "app", "team/app"]));
+    assert!(asked.contains("only team/app has this rule of team/*: retention"), "{asked}");
     run(&node, &["image", "move", "app", "renamed"]);
     for (node, name) in [(&node, "renamed"), (&site, "app")] {
+        run(node, &["quota", "set", "in-use-days", "0"]);
         clean(node, name, &["--keep-last", "1"]);
         assert_eq!(node.root().tags(name), ["stable", "v1", "v4"], "{name}");
     }
@@ -173,7 +215,8 @@ fn a_cache_keeps_the_images_that_were_used_last() {
         filler.get(format!("/v2/other/app/manifests/{tag}")).send().assert_status(200);
     }
     node.root().get("/v2/other/app/manifests/1").send().assert_status(200);
-    clean(&node, "other/app", &["--keep-last", "2"]);
+    run(&node, &["quota", "set", "in-use-days", "0"]);
+    clean(&node, "other/app", &["--keep-last", "1"]);
     upstream.kill();
     let trash = run(&node, &["image", "trash", "other/app"]);
     assert_eq!(images.map(|image| trash.contains(&image.digest)), [false, true, false]);
@@ -210,7 +253,7 @@ fn set_shows_the_rules_that_it_replaces() {
     node.root().push_image("app", "v1");
     let set = |rules: &[&str]| errors(&run_shoal(&node, &[&["lifecycle", "set", "app"], rules].concat()));
     let said = set(&["--tags", "pr-*", "--keep-last", "5"]);
-    assert!(said.contains("--untagged-after frees it") && !said.contains("drops rule"), "{said}");
+    assert!(!said.contains("drops rule"), "{said}");
     let said = set(&["--untagged-after", "7d"]);
     assert!(said.contains("drops rule") && said.contains("pr-*"), "{said}");
     assert_eq!(set(&["--untagged-after", "7d"]), "");
@@ -243,16 +286,26 @@ fn a_pull_at_a_cut_off_edge_is_reported_after_a_crash() {
 }
 
 #[test]
-fn a_quota_says_that_the_trash_holds_the_space_and_how_to_free_it() {
+fn the_trash_is_outside_the_quota_and_one_command_empties_it() {
     let node = node();
-    let image = node.root().push_image("app", "v1");
+    let root = node.root();
+    for name in ["app", "gone"] {
+        root.push_image(name, "v1");
+    }
     run(&node, &["quota", "set", "bytes-per-repository", "1KiB"]);
-    let upload = || node.root().post("/v2/app/blobs/uploads/").send();
-    assert!(!upload().assert_status(403).text().contains("trash"));
+    let upload = || root.post("/v2/app/blobs/uploads/").send();
+    upload().assert_status(403);
     run(&node, &["image", "delete", "app:v1", "--yes"]);
-    assert!(upload().assert_status(403).text().contains("shoal image trash app"));
-    run(&node, &["image", "delete", &format!("app@{}", image.digest), "--permanent", "--yes"]);
     upload().assert_status(202);
+    run(&node, &["repo", "delete", "gone", "--yes"]);
+
+    let asked = errors(&run_shoal(&node, &["gc", "run", "--empty-trash"]));
+    assert!(asked.contains("KiB (manifests: 1, repositories: 1)"), "{asked}");
+    create_user(&node, DEFAULT_ACCOUNT, "alice").delete("/api/v1/trash").send().assert_status(403);
+    assert!(run(&node, &["image", "trash", "app"]).contains("v1"));
+    run(&node, &["gc", "run", "--empty-trash", "--yes"]);
+    refused(&node, &["image", "undo", "app:v1"]);
+    refused(&node, &["repo", "undo", "gone"]);
 }
 
 #[test]
@@ -312,6 +365,7 @@ fn a_restore_names_a_platform_that_is_gone() {
     let [_, tagged, _] = root.push_platforms("app", "v1");
     run(&node, &["image", "copy", &format!("app@{tagged}"), "app:amd64"]);
     run(&node, &["image", "delete", "app:v1", "--yes"]);
+    run(&node, &["quota", "set", "trash-hours", "0"]);
     root.delete(format!("/v2/app/manifests/{tagged}")).send().assert_status(202);
     let said = run(&node, &["image", "undo", "app:v1"]);
     assert!(said.contains(&format!("lacks the platform {tagged}")), "{said}");

@@ -37,6 +37,7 @@ fn a_mirror_copies_the_newest_versions_with_their_signatures_by_itself() {
     wait_until("the next pass", CLUSTER_TIMEOUT, || {
         digest_at(&node, "hub/library/postgres", "17.1") == Ok(next.digest.clone())
     });
+    run(&node, "quota set in-use-days 0");
     run(&node, "lifecycle set hub/* --keep-last 1 --yes");
     run(&node, "lifecycle run hub/library/postgres --yes");
     assert_eq!(node.root().tags("hub/library/postgres"), ["17.0", "17.1", &signatures[1]]);

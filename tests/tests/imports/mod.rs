@@ -68,6 +68,7 @@ fn digest_at(node: &Server, repository: &str, reference: &str) -> Result<String,
 
 /// Returns the tags that a lifecycle rule would delete, joined by spaces, and the whole preview.
 fn expiring(node: &Server, repository: &str, rule: &str) -> (String, Value) {
+    run(node, "quota set in-use-days 0");
     let output = run_shoal(
         node,
         &[&["lifecycle", "preview", repository, "-o", "json"], &rule.split(' ').collect::<Vec<_>>()[..]]

@@ -191,7 +191,12 @@ impl<'a> Case<'a> {
         let Some((repo, last_event)) = operation.target().zip(last_event) else { return Ok(()) };
         self.world.settle()?;
         if matches!(operation, Operation::DeleteRepository(_)) && outcome.is_ok() {
-            self.create_repository(repo)?;
+            match call.api {
+                Api::Admin => {
+                    self.set("repositories/undo", &json!({"name": self.content.repository(repo)}))?
+                }
+                _ => self.create_repository(repo)?,
+            }
         } else {
             self.invariants().events_tell_the_change(repo, &before, &actor, last_event)?;
         }

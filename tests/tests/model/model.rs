@@ -72,13 +72,14 @@ pub(crate) struct Model {
 pub(crate) struct Repository {
     /// Also those of archived images.
     pub(crate) tags: BTreeMap<Tag, Image>,
-    /// In the order of their first push, or of their restore.
+    /// In the order of their last push.
     pub(crate) images: Vec<Image>,
-    /// Counts first pushes and activations.
+    /// Counts the first pushes to all repositories.
     time: i32,
-
     /// Outlives the trash.
     first_pushed: BTreeMap<Image, i32>,
+    /// Copies from a cache or a replica, whose first push the model does not know.
+    of_unknown_age: BTreeSet<Image>,
     pub(crate) signed: BTreeSet<Image>,
     pub(crate) archived: BTreeSet<Image>,
     /// Imported images that nobody has pushed here. Their source has no time for them.
@@ -90,6 +91,10 @@ pub(crate) struct Repository {
     /// Images that have ever had the tag `release`.
     pub(crate) once_released: BTreeSet<Image>,
     protected: BTreeMap<Image, Protection>,
+    /// Tags that a protection names.
+    protected_tags: BTreeSet<Tag>,
+    /// The image that had the immutable tag `release` when a rule deleted it.
+    reserved: Option<Image>,
     trash: BTreeMap<Image, Trashed>,
     /// Images whose signature may have outlived their deletion.
     once_signed: BTreeSet<Image>,
@@ -273,17 +278,24 @@ impl Model {
             }
             Operation::Retag(repo, tag, to) => {
                 self.read_obstacles(call, repo, tag, Extent::Head, &mut obstacles);
-                let moves = self
+                for refusal in self
                     .image(repo, tag)
-                    .is_some_and(|image| self.repository(repo).moves_immutable(to, image));
-                obstacles.must(Refusal::Immutable, moves);
+                    .map(|image| self.repository(repo).holding(to, image))
+                    .unwrap_or_default()
+                {
+                    obstacles.must(refusal, true);
+                }
                 obstacles.may(Refusal::Quota, self.repository(repo).has_quota);
             }
             Operation::Copy(repo, tag) => {
                 self.read_obstacles(call, repo, tag, Extent::Whole, &mut obstacles);
                 let is_new = |answer: &Answer| matches!(answer, Answer::Image(image) if !self.prod.once_sent.contains(image));
-                let moves = |answer: &Answer| matches!(answer, Answer::Image(image) if self.prod.moves_immutable(tag, *image));
-                obstacles.may(Refusal::Immutable, self.answers(call).iter().any(moves));
+                let holding = |answer: &Answer| match answer {
+                    Answer::Image(image) => self.prod.holding(tag, *image),
+                    _ => Vec::new(),
+                };
+                self.answers(call).iter().flat_map(holding).for_each(|refusal| obstacles.may(refusal, true));
+                let moves = |answer: &Answer| !holding(answer).is_empty();
                 obstacles.is_certain |= self.answers(call).iter().all(moves);
                 obstacles.may(Refusal::Quota, self.prod.has_quota);
                 obstacles.must(Refusal::Quota, self.prod.has_quota && self.answers(call).iter().all(is_new));
@@ -377,6 +389,7 @@ impl Model {
 
     /// Applies a call that had one of its allowed outcomes.
     pub(crate) fn apply_call(&mut self, call: Call, outcome: &Outcome) {
+        self.share_time();
         match (call.operation, outcome) {
             (Operation::Pull(repo, tag, extent), &Ok(Answer::Image(image))) if extent >= Extent::Platform => {
                 // Edges pass ECR's requests on.
@@ -387,6 +400,10 @@ impl Model {
                 let (is_signed, may_be_signed) =
                     (self.is_signed(from, image), self.may_be_signed(from, image));
                 self.prod.put(tag, image);
+                match from {
+                    Repo::Team => self.prod.date_back(image, self.team.first_pushed[&image]),
+                    _ => drop(self.prod.of_unknown_age.insert(image)),
+                }
                 self.prod.signed.extend(is_signed.then_some(image));
                 self.prod.once_signed.extend(may_be_signed.then_some(image));
                 self.record_pull(from, tag, Held { image, extent: Extent::Whole }, false);
@@ -411,6 +428,7 @@ impl Model {
 
     /// Applies any other step.
     pub(crate) fn apply(&mut self, step: Step) {
+        self.share_time();
         match step {
             Step::Grant(right) => self.right = right,
             Step::DenyRelease(is_on) => self.is_release_denied = is_on,
@@ -479,6 +497,11 @@ impl Model {
             | Step::BeginMove(_)
             | Step::FinishMove(_) => {}
         }
+    }
+
+    fn share_time(&mut self) {
+        self.team.time = self.team.time.max(self.prod.time);
+        self.prod.time = self.team.time;
     }
 
     fn prefetch(&mut self, repo: Repo, tag: Tag) {

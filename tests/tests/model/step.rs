@@ -134,7 +134,7 @@ pub(crate) enum Operation {
     Activate(Repo, Image),
     /// Applies a lifecycle rule for tagged images.
     Expire(Repo, Rule),
-    /// Deletes the repository with its images. Root then creates it anew.
+    /// Deletes the repository with its images. Root then restores it after the admin API, or else creates it anew.
     DeleteRepository(Repo),
     ListTags(Repo),
     ListRepositories,

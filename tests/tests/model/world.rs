@@ -98,6 +98,14 @@ impl World {
     }
 
     fn configure(&self) {
+        // The checks pull every image, and a step lets only a day pass.
+        for (quota, limit) in [("in-use-days", "0"), ("trash-hours", "24")] {
+            tests::principal::command_output(
+                &self.cluster.nodes[0],
+                ACCOUNT,
+                &["quota", "set", quota, limit],
+            );
+        }
         let (node, root, url) = (&self.cluster.nodes[0], self.root(), self.outside.url());
         Admin(&root).set("repositories", &json!({"name": FOREIGN_REPOSITORY})).expect("a repository");
         let rule = json!({

@@ -47,13 +47,14 @@ fn each_kind_of_use_keeps_an_image() {
 }
 
 #[test]
-fn the_flag_counts_from_the_loss_of_the_tag_and_a_document_of_ecr_from_the_push() {
+fn the_flag_and_a_document_of_ecr_count_from_the_loss_of_the_tag() {
     let mut node = Server::start(ServerOptions::default());
     let images = ["latest", "latest", "deleted"].map(|tag| node.root().push_image("app", tag));
     let_40_days_pass(&mut node);
     let root = node.root();
     root.push_image("app", "latest");
     root.delete("/v2/app/manifests/deleted").send().assert_status(202);
+    command_output(&node, ACCOUNT, &["quota", "set", "in-use-days", "0"]);
     let present = || images.each_ref().map(|image| root.has_manifest("app", &image.digest));
     clean(&node, "app", &["--untagged-after", "7d"]);
     assert_eq!(present(), [false, true, true]);
@@ -61,5 +62,5 @@ fn the_flag_counts_from_the_loss_of_the_tag_and_a_document_of_ecr_from_the_push(
     let policy = json!({"rules": [{"rulePriority": 1, "action": {"type": "expire"}, "selection":
         {"tagStatus": "untagged", "countType": "sinceImagePushed", "countUnit": "days", "countNumber": 7}}]});
     clean(&node, "app", &["--policy", &write_file(&node, "policy.json", &policy.to_string())]);
-    assert_eq!(present(), [false; 3]);
+    assert_eq!(present(), [false, true, true]);
 }

@@ -392,6 +392,7 @@ impl Client {
                 Command::from(RemoveImage::of_user(repository(repo), Some(digest), Removal::Delete)),
             )
             .await;
+            self.propose(on, ImageCommand::DeleteTrash { repository: repository(repo), digest }.into()).await;
         }
         self.pushed.extend(latest);
         for digest in blobs() {

@@ -1,5 +1,6 @@
 //! Commands about images, their blobs and tags. A push does not create a missing repository.
 
+use proto::copied::Copied;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::Tag;
@@ -42,15 +43,15 @@ pub struct PutImage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Provenance {
     pub source: Source,
-    /// Time of the first push anywhere. `None`: this is the first push.
-    pub first_pushed_ms: Option<u64>,
+    /// `None`: it is no copy.
+    pub copied: Option<Copied>,
     /// Its fallback tags may move although they are immutable: a copy adds signatures, or repeats their withdrawal.
     pub replaces_list: bool,
 }
 
 impl From<Source> for Provenance {
     fn from(source: Source) -> Self {
-        Self { source, first_pushed_ms: None, replaces_list: false }
+        Self { source, copied: None, replaces_list: false }
     }
 }
 
@@ -73,7 +74,7 @@ pub struct ImportImage {
     pub import: DocumentId,
     /// Time of the push to the source. `None`: unknown.
     pub pushed_ms: Option<u64>,
-    /// Time of the last pull from the source. `None`: there was none.
+    /// Time of the last pull from the source. `None`: there was none. `u64::MAX`: unknown.
     pub last_pull_ms: Option<u64>,
 }
 
@@ -162,6 +163,8 @@ pub enum ImageCommand {
         repository: RepositoryId,
         digest: Option<Digest>,
         until_ms: Option<u64>,
+        /// A tag of the image that then neither moves nor goes. Ignored before [`NEXT`](crate::format_level::NEXT).
+        tag: Option<Tag>,
     },
     /// Records the last pulls of images, at most [`MAX_USAGE_ENTRIES`]. Missing images are ignored, and a recorded time
     /// never decreases.
@@ -189,7 +192,7 @@ pub enum ImageCommand {
         digest: Digest,
     },
     /// Continues to count the sizes of all repositories. Needed in clusters that the first release restored from a
-    /// backup. Reads at most `limit` images.
+    /// backup, and for the layers that repositories shared before [`NEXT`](crate::format_level::NEXT). Reads at most `limit` images.
     CountSizes {
         limit: u32,
     },
@@ -284,4 +287,9 @@ pub enum ImageRefusal {
     Kept(String),
     /// Parts or attachments of the image are archived or in the trash, and must come back before it gets a tag.
     NotWhole,
+    /// The tag must not name this manifest. Contains the text of a [`crate::state::image::TagObstacle`].
+    TagKept {
+        tag: Tag,
+        reason: String,
+    },
 }

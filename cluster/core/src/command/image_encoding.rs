@@ -1,5 +1,6 @@
 //! Encodes and decodes commands about images (`proto/wire/command.proto`).
 
+use proto::copied::{AT_ARRIVAL_MS, Copied};
 use proto::digest::Digest;
 use proto::wire::command as wire;
 use proto::wire::record;
@@ -32,7 +33,7 @@ oneof!(ImageCommand = Kind in ImageCommand {
     AssignToCache(assign) = AssignToCache(assign),
     StoreFetched(store) = StoreFetched(store),
     DropPendingTag { repository, tag, digest } = DropPendingTag(wire::DropPendingTag { repository, tag, digest }),
-    Protect { repository, digest, until_ms } = Protect(wire::Protect { repository, digest, until_ms }),
+    Protect { repository, digest, until_ms, tag } = Protect(wire::Protect { repository, digest, until_ms, tag }),
     RecordPulls(pulls) = RecordPulls(wire::RecordPulls { pulls }),
     RecordTraffic(traffic) = RecordTraffic(wire::RecordTraffic { traffic }),
     ReleaseLink { repository, digest, lease_until_ms } = ReleaseLink(wire::ReleaseLink {
@@ -94,7 +95,13 @@ oneof!(Condition = ConditionKind in Condition {
 });
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });
 message!(ImportImage = ImportImage { manifest, import, pushed_ms, last_pull_ms });
-message!(Provenance = Provenance { source, first_pushed_ms, replaces_list });
+message!(Provenance = Provenance { source, replaces_list } split { copied = (first_pushed_ms, last_pushed_ms) });
+crate::codec::wire_field!(Option<Copied> as (Option<u64>, Option<u64>): |copied| {
+    let last_ms = copied.map(|copied| copied.last_push_ms).filter(|last_ms| *last_ms != AT_ARRIVAL_MS);
+    (copied.map(|copied| copied.first_push_ms), last_ms)
+}, |times| {
+    Some(times.0.map(|first_push_ms| Copied { first_push_ms, last_push_ms: times.1.unwrap_or(AT_ARRIVAL_MS) }))
+});
 message!(AssignToCache = AssignToCache { repository, digests, cache, adopts });
 message!(Pull = Pull { repository, digest, at_ms });
 message!(RecordReplica = RecordReplica { repository, digest, to, failure, backfill });

@@ -140,6 +140,9 @@ impl Command {
             Self::Principal(command) => command.required_level(),
             Self::Repository(command) => match **command {
                 RepositoryCommand::SetSurvivesRegionLoss { .. } => format_level::REGION_LOSS,
+                RepositoryCommand::RestoreDeleted { .. } | RepositoryCommand::DropDeleted { .. } => {
+                    format_level::NEXT
+                }
                 RepositoryCommand::PutRegistryDocument(ref put) if put.deletes_policy() => {
                     format_level::CONDITIONAL_POLICY_DELETION
                 }

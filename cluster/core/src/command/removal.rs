@@ -42,8 +42,20 @@ pub enum Removal {
     TagOrImage(Tag),
     Archive,
     Trash,
-    /// Deletes without the trash.
+    /// Deletes a manifest that a client or a job names. Only an eviction bypasses the trash; before
+    /// [`crate::format_level::NEXT`], all did.
     Delete,
+}
+
+impl Removal {
+    /// Returns the tags that it names.
+    pub fn tags(&self) -> &[Tag] {
+        match self {
+            Self::Tags(tags) => tags,
+            Self::TagOrImage(tag) => std::slice::from_ref(tag),
+            Self::Archive | Self::Trash | Self::Delete => &[],
+        }
+    }
 }
 
 /// A manifest as the planner saw it. It stays if it has changed since.

@@ -81,6 +81,11 @@ pub enum RepositoryCommand {
     /// Deletes the manifests of a repository, with their tags: at most `limit`, at least 1. Repeat the command until
     /// the response says that it is done.
     Clear { repository: RepositoryId, limit: u32 },
+    /// Moves the next contents of a deleted repository to the present one of that name. `created_ms` is the time at which
+    /// the deleted one was created. Repeat the command until the response says that it is done.
+    RestoreDeleted { repository: RepositoryId, created_ms: u64 },
+    /// Like `RestoreDeleted`, but deletes them for good.
+    DropDeleted { repository: RepositoryId, created_ms: u64 },
     /// Stores a document of a registry. A policy with an empty text is deleted instead.
     PutRegistryDocument(PutRegistryDocument),
     /// Deletes a document of a registry.
@@ -111,7 +116,9 @@ impl RepositoryCommand {
     /// of access policies and recalls return false, because they may take rights away.
     pub fn can_grow_state(&self) -> bool {
         match self {
-            Self::Create(_) | Self::SetMutability { .. } | Self::Tag { .. } => true,
+            Self::Create(_) | Self::SetMutability { .. } | Self::Tag { .. } | Self::RestoreDeleted { .. } => {
+                true
+            }
             Self::SetSurvivesRegionLoss { survives, .. } => *survives,
             Self::SetDocument { kind, .. } => *kind != RepositoryDocument::Policy,
             Self::PutRegistryDocument(put) => {
@@ -122,6 +129,7 @@ impl RepositoryCommand {
             | Self::DeleteDocument { .. }
             | Self::Delete { .. }
             | Self::Clear { .. }
+            | Self::DropDeleted { .. }
             | Self::DeleteRegistryDocument { .. } => false,
         }
     }

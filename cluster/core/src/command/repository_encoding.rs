@@ -50,6 +50,8 @@ impl WireField<wire::RepositoryCommand> for RepositoryCommand {
             C::DeleteDocument { repository, kind } => (repository, Kind::DeleteDocument(kind.to_wire())),
             C::Delete { repository, limit } => (repository, Kind::Delete(*limit)),
             C::Clear { repository, limit } => (repository, Kind::Clear(*limit)),
+            C::RestoreDeleted { repository, created_ms } => (repository, Kind::RestoreDeleted(*created_ms)),
+            C::DropDeleted { repository, created_ms } => (repository, Kind::DropDeleted(*created_ms)),
             C::PutRegistryDocument(put) => {
                 return registry_command(&put.registry, Kind::PutRegistryDocument(put_to_wire(put)));
             }
@@ -100,6 +102,8 @@ impl WireField<wire::RepositoryCommand> for RepositoryCommand {
             }
             Kind::Delete(limit) => C::Delete { repository: repository()?, limit },
             Kind::Clear(limit) => C::Clear { repository: repository()?, limit },
+            Kind::RestoreDeleted(created_ms) => C::RestoreDeleted { repository: repository()?, created_ms },
+            Kind::DropDeleted(created_ms) => C::DropDeleted { repository: repository()?, created_ms },
             Kind::PutRegistryDocument(put) => C::PutRegistryDocument(put_from_wire(registry, put)?),
             Kind::DeleteRegistryDocument(wire::DeleteRegistryDocument { kind, id }) => {
                 let (kind, id) =

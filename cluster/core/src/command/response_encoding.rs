@@ -125,6 +125,7 @@ oneof!(ImageRefusal = ImageKind in ImageRefused {
     Protected = Protected(Nothing {}),
     Kept(reason) = Kept(reason),
     NotWhole = NotWhole(Nothing {}),
+    TagKept { tag, reason } = TagKept(wire::TagKept { tag, reason }),
 });
 choice!(TokenRefusal: i32 => { Unknown = 1, Expired = 2, Used = 3 });
 choice!(ResourceKind: i32 => {

@@ -167,6 +167,15 @@ pub(crate) fn trashed_attachment(id: &RepositoryId, subject: &Tag, digest: &Dige
     append(trashed_attachments(id, subject), &digest.to_bytes())
 }
 
+/// Prefix of every [`pin`] key of a repository.
+pub(crate) fn pins(id: &RepositoryId) -> Vec<u8> {
+    repository_prefix(b'$', id)
+}
+
+pub(crate) fn pin(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
+    append(pins(id), tag.as_str().as_bytes())
+}
+
 /// Prefix of every [`lease`] key.
 pub(crate) const LEASES: &[u8] = b"6";
 

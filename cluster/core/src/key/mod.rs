@@ -6,6 +6,7 @@
 //! c           "time"                                                record LogTime
 //! c           "rewind"                                              record Rewind
 //! c           "passwords"                                           record PasswordExpiry
+//! c           "shared"                                              record SizeCount: progress of counting %
 //! c           "bucket"                                              record Bucket
 //! p           account                                               record Root
 //! k           node, 8 bytes big endian                              record NodeKey
@@ -38,9 +39,13 @@
 //! 6           account 0 region 0 name 0 digest, holder, 8 bytes     record Lease
 //! 8           account 0 region 0 name 0 tag                         record PendingTag
 //! 9           account 0 region 0 name 0 digest tag                  empty: the pending tag waits for the manifest
+//! $           account 0 region 0 name 0 tag                         record Pin
+//! !           account 0 region 0 name 0 created_ms, 8 bytes         record DeletedRepository
+//! #           the same, section, 1 byte, digest or tag              record DeletedItem
 //! N           account 0 region 0                                    record Count: repositories, once counted
 //! B           account 0 region 0 name 0                             record RepositoryBytes, once counted
 //! H           account 0 region 0                                    record RegistryBytes: bytes of its repositories
+//! %           account 0 region 0 prefix, with its slash             record Count: bytes that its repositories share
 //! Q           day since 1970, 4 bytes big endian, [account/region/name]  record Usage; without a name: between nodes
 //! w           -                                                     record SizeCount: progress of counting B and H
 //! d           account 0 region 0 name 0 kind, 1 byte                record Document
@@ -92,7 +97,7 @@ pub(crate) use self::registry::*;
 pub(crate) use self::scope::*;
 pub use crate::repository_id::RepositoryId;
 
-/// Returns the first key after all that begin with `prefix`. Every prefix in this module begins with a letter or digit.
+/// Returns the first key after all that begin with `prefix`. Every prefix in this module begins with an ASCII character.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {

@@ -109,6 +109,30 @@ pub(crate) fn registry_bytes(registry: &RegistryId) -> Vec<u8> {
 }
 
 pub(crate) const SIZE_COUNT: &[u8] = b"w";
+pub(crate) const SHARED_COUNT: &[u8] = b"cshared";
+
+pub(crate) fn shared_bytes(registry: &RegistryId, prefix: &str) -> Vec<u8> {
+    append(registry_prefix(b'%', registry), prefix.as_bytes())
+}
+
+/// Prefix of every [`deleted_repository`] key.
+pub(crate) const DELETED_REPOSITORIES: &[u8] = b"!";
+/// Prefix of the keys of all items of deleted repositories.
+pub(crate) const DELETED_ITEMS: &[u8] = b"#";
+
+/// Prefix of every [`deleted_repository`] key with this name.
+pub(crate) fn deleted_of_name(id: &RepositoryId) -> Vec<u8> {
+    repository_prefix(DELETED_REPOSITORIES[0], id)
+}
+
+pub(crate) fn deleted_repository(id: &RepositoryId, created_ms: u64) -> Vec<u8> {
+    append(deleted_of_name(id), &created_ms.to_be_bytes())
+}
+
+/// Prefix of the keys of one deleted repository's items.
+pub(crate) fn deleted_items(id: &RepositoryId, created_ms: u64) -> Vec<u8> {
+    append(repository_prefix(DELETED_ITEMS[0], id), &created_ms.to_be_bytes())
+}
 
 /// Prefix of every [`usage`] key.
 pub(crate) const USAGE: &[u8] = b"Q";

@@ -11,7 +11,7 @@ pub(crate) const KINDS_FOR_ALL_NODES: &[u8] = b"ADEGHKNOPRSUXacgknpwxy";
 
 /// First bytes of the keys that belong to one repository, except
 /// [`linking_repository`](super::linking_repository), which follows from [`link`](super::link).
-pub(crate) const KINDS_OF_REPOSITORY: &[u8] = b"2BCIMTZdfilmoqrstz";
+pub(crate) const KINDS_OF_REPOSITORY: &[u8] = b"$%2BCIMTZdfilmoqrstz";
 
 /// Nodes that may have a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

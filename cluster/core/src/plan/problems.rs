@@ -22,6 +22,7 @@ mod replication;
 mod robot;
 mod scanning;
 mod set_aside;
+mod space;
 mod time;
 
 use proto::admin::Health;
@@ -62,6 +63,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));
     problems.extend(password::password_problem(&facts.linked_passwords, facts.now_ms));
+    problems.extend(space::nearly_full_quotas(&facts.quotas));
     problems.extend(edges::edge_problems(&facts.edges));
     problems.extend(time::time_ahead(facts));
     problems.extend(scanning::scanning_problems(&facts.scanning, facts.now_ms));

@@ -17,7 +17,7 @@ pub struct BlobRecord {
     pub generation: UploadId,
     /// Root of the hash tree over the blob's pieces.
     pub pieces_root: [u8; 32],
-    /// Number of repositories that link the blob.
+    /// Number of repositories that link the blob, and of the records in the trash that *hold* it without a link.
     pub links: u64,
     /// The blob is not dropped before this time.
     pub lease_until_ms: u64,

@@ -33,6 +33,8 @@ pub struct EventRecord {
     pub cause: Option<Cause>,
     /// `None`: the change was made here, or before [`crate::format_level::ROUTES`].
     pub route: Option<Route>,
+    /// Whether the image or the tag came back from the trash.
+    pub is_restore: bool,
 }
 
 impl EventRecord {
@@ -49,6 +51,7 @@ impl EventRecord {
             source: None,
             cause: None,
             route: None,
+            is_restore: false,
         }
     }
 }
@@ -116,6 +119,7 @@ impl WireField<wire::Event> for EventRecord {
             source: self.source.to_wire(),
             cause: self.cause.to_wire(),
             route: self.route.to_wire(),
+            is_restore: self.is_restore,
         }
     }
 
@@ -131,6 +135,7 @@ impl WireField<wire::Event> for EventRecord {
             source: WireField::from_wire(event.source, "source")?,
             cause: WireField::from_wire(event.cause, "cause")?,
             route: WireField::from_wire(event.route, "route")?,
+            is_restore: event.is_restore,
         })
     }
 }
@@ -178,6 +183,7 @@ mod tests {
             cause: None,
             route: None,
             source: None,
+            is_restore: false,
         };
         let moved = |from, to| Change::TagMoved { tag: "v1".parse().unwrap(), from, to };
         let changes = [

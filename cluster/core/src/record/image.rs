@@ -8,7 +8,7 @@ use proto::name::Tag;
 use proto::settings::DocumentId;
 use proto::wire::record as wire;
 
-use super::{Record, Source, record};
+use super::{ManifestOrigin, Record, Source, record};
 use crate::codec::{WireError, WireField, choice};
 
 /// State of an image that can change while its manifest stays the same.
@@ -19,7 +19,7 @@ pub struct ImageState {
     pub class: StorageClass,
     /// Time at which the image was last archived.
     pub archived_ms: Option<u64>,
-    /// Time at which the image last became active again.
+    /// Time at which the image last came back from the archive or the trash.
     pub activated_ms: Option<u64>,
     /// The image is neither deleted nor archived before this time.
     pub protected_until_ms: Option<u64>,
@@ -40,6 +40,10 @@ pub struct ImageState {
     pub was_part: bool,
     /// Whether another source than the first has sent the manifest too. Caches do not count.
     pub(crate) has_other_source: bool,
+    /// Last push that a copy has carried. A client's push or a restore clears it.
+    pub(crate) copied_push_ms: Option<u64>,
+    /// Pulls before this time are unknown, because an import has brought the image then. It is not in use for that.
+    pub(crate) pulls_known_ms: Option<u64>,
 }
 
 impl ImageState {
@@ -73,6 +77,14 @@ pub(crate) struct LeaseRecord {
 }
 
 record!(LeaseRecord = Lease { until_ms });
+
+/// Image to which the name of a tag is tied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PinRecord {
+    pub(crate) digest: Digest,
+}
+
+record!(PinRecord = Pin { digest });
 
 /// Tag of a cache or an import whose image has not arrived yet. The manifest is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +121,8 @@ impl WireField<wire::Image> for ImageRecord {
             is_undated: self.state.is_undated,
             was_part: self.state.was_part,
             has_other_source: self.state.has_other_source,
+            copied_push_ms: self.state.copied_push_ms,
+            pulls_known_ms: self.state.pulls_known_ms,
         }
     }
 
@@ -126,6 +140,8 @@ impl WireField<wire::Image> for ImageRecord {
             is_undated: image.is_undated,
             was_part: image.was_part,
             has_other_source: image.has_other_source,
+            copied_push_ms: image.copied_push_ms,
+            pulls_known_ms: image.pulls_known_ms,
         };
         Ok(Self { pushed_ms: image.pushed_ms, state })
     }
@@ -152,7 +168,7 @@ record!(ReplicaRecord = Replica { at_ms, failure, backfill });
 pub struct TrashRecord {
     pub media_type: String,
     pub tags: Vec<Tag>,
-    /// Blobs that are kept for the image. The reference counts of their links include this record.
+    /// Blobs that are kept for the image.
     pub blobs: Vec<Digest>,
     pub subject: Option<Digest>,
     pub deleted_ms: u64,
@@ -177,6 +193,14 @@ pub struct TrashRecord {
     pub(crate) tag_sources: BTreeMap<Tag, Source>,
     /// Subjects with which an attachment was removed, each by its fallback tag. Empty if it was withdrawn.
     pub removed_with: Vec<Tag>,
+    /// Whether the record [holds](super::BlobRecord::links) its blobs, so that clients and quotas see the repository as if
+    /// the image were gone. Before [`crate::format_level::NEXT`], the reference counts of their links include it instead,
+    /// and the following fields are empty.
+    pub holds_blobs: bool,
+    /// A restored image gets back this time and the next two fields.
+    pub(crate) pushed_ms: Option<u64>,
+    pub(crate) origin: Option<ManifestOrigin>,
+    pub(crate) last_pull_ms: Option<u64>,
 }
 
 impl TrashRecord {
@@ -211,7 +235,11 @@ record!(
         has_other_source,
         first_pushed_ms,
         tag_sources,
-        removed_with
+        removed_with,
+        holds_blobs,
+        pushed_ms,
+        origin,
+        last_pull_ms
     }
 );
 

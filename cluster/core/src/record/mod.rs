@@ -7,6 +7,7 @@
 mod blob;
 mod bucket;
 mod credential;
+mod deleted_repository;
 mod document;
 mod encoding;
 mod event;
@@ -37,10 +38,12 @@ pub(crate) use credential::RevokedCountRecord;
 pub use credential::{
     AccessKeyRecord, EncryptedSecret, KeyState, PersonalToken, RevokedRecord, RobotTokenRecord,
 };
+pub(crate) use deleted_repository::DeletedItem;
+pub use deleted_repository::DeletedRepository;
 pub use document::{DocumentRecord, RegistryDocument};
 pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};
-pub(crate) use image::{CountRecord, ImageRecord, LeaseRecord};
+pub(crate) use image::{CountRecord, ImageRecord, LeaseRecord, PinRecord};
 pub use image::{ImageState, PendingTag, ReplicaRecord, TrashRecord};
 pub use job::{Job, JobClass, JobDocument, JobError};
 pub use join_token::JoinTokenRecord;
@@ -279,7 +282,7 @@ pub struct ManifestOrigin {
 /// Link by which a repository may read a blob.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkRecord {
-    /// Number of manifests of the repository that need the blob, including those in the trash.
+    /// Number of manifests of the repository that need the blob. See also [`TrashRecord::holds_blobs`].
     pub references: u32,
     /// Copy of [`RepositoryRecord::survives_region_loss`] from the time when the blob was last linked.
     pub survives_region_loss: bool,

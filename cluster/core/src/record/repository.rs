@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::admin::repositories::OwnSettings;
 use proto::settings::{Encryption, KmsKey, Mutability, ResourceTagKey, ResourceTagValue, TagMutability};
 use proto::wire::record as wire;
 
@@ -32,6 +33,20 @@ impl RepositoryRecord {
     /// Creates the record of a repository with default settings, as a push does.
     pub(crate) fn new(created_ms: u64) -> Self {
         Self { created_ms, ..Self::default() }
+    }
+
+    /// Returns what travels with the repository. The arguments are the texts of its documents.
+    pub fn own_settings(&self, policy: Option<String>, lifecycle_policy: Option<String>) -> OwnSettings {
+        let RepositorySettings { mutability, scans_on_push, tags, .. } = &self.settings;
+        OwnSettings {
+            tag_mutability: mutability.mode(),
+            mutability_exceptions: mutability.exclusions().iter().map(ToString::to_string).collect(),
+            scans_on_push: *scans_on_push,
+            in_two_regions: self.survives_region_loss,
+            resource_tags: tags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+            policy,
+            lifecycle_policy,
+        }
     }
 
     /// Index of the log entry that last changed the document, or `None` if the repository has no such document.

@@ -107,7 +107,8 @@ pub enum Cause {
     /// A lifecycle rule deletes or archives the image.
     Rule(Expiry),
     /// A replica repeats a deletion of the registry that it copies. An image that stays because it is protected,
-    /// leased, in an index or tagged by another source still loses the tags that were deleted there.
+    /// leased, in an index or tagged by another source still loses the tags that were deleted there, except
+    /// one that a protection names.
     Replication {
         from: RegistryId,
         /// `Some`: a rule has caused the deletion there.
@@ -124,9 +125,20 @@ pub enum Cause {
 pub struct Expiry {
     /// The policy keeps images that were pulled after this time. `None`: it does not go by pulls.
     pub unpulled_since_ms: Option<u64>,
+    /// An image that was pulled after this time is in use. `None`: none is, as before [`crate::format_level::NEXT`].
+    pub in_use_since_ms: Option<u64>,
 }
 
 impl Cause {
+    /// Returns the cause as the nodes of a format level read it.
+    pub(crate) fn at_level(&self, level: u32) -> Self {
+        let mut cause = self.clone();
+        if let Self::Rule(expiry) | Self::Replication { expiry: Some(expiry), .. } = &mut cause {
+            expiry.in_use_since_ms.take_if(|_| level < crate::format_level::NEXT);
+        }
+        cause
+    }
+
     pub fn expiry(&self) -> Option<Expiry> {
         match self {
             Self::Rule(expiry) => Some(*expiry),
@@ -136,7 +148,7 @@ impl Cause {
     }
 }
 
-message!(Expiry = Expiry { unpulled_since_ms });
+message!(Expiry = Expiry { unpulled_since_ms, in_use_since_ms });
 
 impl WireField<wire::Cause> for Cause {
     fn to_wire(&self) -> wire::Cause {
@@ -197,7 +209,7 @@ mod tests {
 
     #[test]
     fn causes_keep_their_bytes() {
-        let expiry = Expiry { unpulled_since_ms: Some(7) };
+        let expiry = Expiry { unpulled_since_ms: Some(7), in_use_since_ms: None };
         let from = "000000000001/a".parse().unwrap();
         let causes = [
             (Cause::User, vec![1, 8, 1]),

@@ -9,7 +9,7 @@ use proto::name::{Reference, Tag};
 use super::page::first_digests;
 use super::records::{ApplyContext, StateResult};
 use super::{event, image, manifest, repository, tag};
-use crate::command::image::{ImageCommand, ImportImage, PutImage};
+use crate::command::image::{ImageCommand, ImportImage, PushRules, PutImage};
 use crate::command::removal::{Planned, Removal, RemoveImage};
 use crate::command::{Author, Command, RepositoryCommand};
 use crate::format_level;
@@ -21,13 +21,14 @@ use crate::view::{View, ViewMut};
 pub(super) struct Snapshot {
     groups: Vec<(AffectedItems, ItemStates)>,
     cause: Option<Cause>,
+    is_restore: bool,
 }
 
 impl Snapshot {
     pub(super) fn take<V: View>(view: &V, context: ApplyContext, command: &Command) -> StateResult<Self, V> {
         let (items, cause) = match command {
             Command::Image(command) if let ImageCommand::Remove(remove) = &**command => {
-                (AffectedItems::of_removal(view, remove)?, Some(remove.cause.clone()))
+                (AffectedItems::of_removal(view, remove)?, Some(remove.cause.at_level(context.entry_level)))
             }
             _ => (Vec::from_iter(AffectedItems::from_command(view, command)?), None),
         };
@@ -39,7 +40,14 @@ impl Snapshot {
             let before = ItemStates::new(view, context, &items)?;
             groups.push((items, before));
         }
-        Ok(Self { groups, cause })
+        let is_restore = match command {
+            Command::Image(command) => {
+                matches!(&**command, ImageCommand::Put(put) if put.rules == PushRules::Trash)
+            }
+            Command::Repository(command) => matches!(**command, RepositoryCommand::RestoreDeleted { .. }),
+            _ => false,
+        };
+        Ok(Self { groups, cause, is_restore: is_restore && context.entry_level >= format_level::NEXT })
     }
 
     /// Writes an event for each change since the snapshot.
@@ -56,7 +64,12 @@ impl Snapshot {
                     image::order::note_arrival(view, &items.repository, digest, route)?;
                 }
                 let event = event::authored(context, &items.repository, change, author);
-                events.push(EventRecord { source, cause: self.cause.clone(), ..event });
+                events.push(EventRecord {
+                    source,
+                    cause: self.cause.clone(),
+                    is_restore: self.is_restore,
+                    ..event
+                });
             }
         }
         event::record_events(view, context, &events)
@@ -137,6 +150,16 @@ impl AffectedItems {
             Command::Repository(command) => match &**command {
                 RepositoryCommand::Create(create) => items(&create.repository, Vec::new(), Vec::new()),
                 RepositoryCommand::Delete { repository, .. } => items(repository, Vec::new(), Vec::new()),
+                RepositoryCommand::RestoreDeleted { repository, created_ms } => {
+                    let (mut images, mut tags) = (Vec::new(), Vec::new());
+                    for (_, item) in
+                        super::deleted_repository::next_items(view, repository, *created_ms)?.items
+                    {
+                        images.extend(item.digest);
+                        tags.extend(item.tags.into_keys());
+                    }
+                    items(repository, images, tags)
+                }
                 RepositoryCommand::Clear { repository, limit } => items_with_tags(
                     repository,
                     first_digests(view, &key::manifests(repository), *limit)?.items,

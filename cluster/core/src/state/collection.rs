@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::record::DeletedRepository;
 use proto::digest::Digest;
 use proto::upload::UploadId;
 
@@ -86,6 +87,20 @@ pub fn expired_trash<V: View>(
         let record: TrashRecord = row.record()?;
         let image = row.check(key::parse_trashed(row.key))?;
         Ok((record.until_ms < now_ms).then_some(image))
+    })
+}
+
+/// Checks the next deleted repositories, and returns those whose time is over, each with the time of its creation.
+pub fn expired_repositories<V: View>(
+    view: &V,
+    from: Option<Vec<u8>>,
+    max_rows: usize,
+    now_ms: u64,
+) -> StateResult<SweepStep<(RepositoryId, u64)>, V> {
+    sweep(view, key::DELETED_REPOSITORIES, from, max_rows, |row| {
+        let (id, record) =
+            (row.check(key::parse_repository_of(row.key))?, row.record::<DeletedRepository, _>()?);
+        Ok((record.until_ms < now_ms).then_some((id, record.repository.created_ms)))
     })
 }
 

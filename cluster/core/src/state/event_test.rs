@@ -9,6 +9,7 @@ use crate::view::MemoryView;
 
 fn event(name: &str) -> EventRecord {
     EventRecord {
+        is_restore: false,
         route: None,
         time_ms: 1,
         repository: format!("000000000001/{name}").parse().unwrap(),

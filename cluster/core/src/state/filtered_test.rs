@@ -142,12 +142,14 @@ fn documents_that_only_jobs_read_stay_hidden() {
 #[test]
 fn every_kind_of_key_has_a_scope() {
     let all_kinds =
-        [key::KINDS_FOR_ALL_NODES, key::KINDS_OF_REPOSITORY, b"bL", b"FJQVWYehjuv13456789"].concat();
+        [key::KINDS_FOR_ALL_NODES, key::KINDS_OF_REPOSITORY, b"bL", b"!#FJQVWYehjuv13456789"].concat();
     let kinds: BTreeSet<u8> = all_kinds.iter().copied().collect();
     assert_eq!(kinds.len(), all_kinds.len(), "a kind is in two lists");
     let table = include_str!("../key/mod.rs").lines().filter_map(|line| line.strip_prefix("//! "));
     let rows = table.filter(|line| line.as_bytes().get(1) == Some(&b' ') && line.len() > 12);
-    let documented: BTreeSet<u8> =
-        rows.map(|line| line.as_bytes()[0]).filter(u8::is_ascii_alphanumeric).collect();
+    let documented: BTreeSet<u8> = rows
+        .map(|line| line.as_bytes()[0])
+        .filter(|kind| kind.is_ascii_alphanumeric() || b"!#$%".contains(kind))
+        .collect();
     assert_eq!(documented, kinds);
 }

@@ -210,6 +210,25 @@ pub(super) fn unlink<V: ViewMut>(
     Ok(Response::Unlinked)
 }
 
+/// Keeps a blob for the trash. Unlike a link, this lets no client read it, and counts towards no quota.
+pub(super) fn hold<V: ViewMut>(view: &mut V, digest: &Digest) -> StateResult<(), V> {
+    let record =
+        blob(view, digest)?.ok_or_else(|| inconsistent(key::blob(digest), "a needed blob is missing"))?;
+    write(view, key::blob(digest), &BlobRecord { links: record.links + 1, ..record });
+    Ok(())
+}
+
+/// Ends one [`hold`].
+pub(super) fn release<V: ViewMut>(view: &mut V, digest: &Digest) -> StateResult<(), V> {
+    let held = blob(view, digest)?.filter(|record| record.links > 0);
+    let record =
+        held.ok_or_else(|| inconsistent(key::blob(digest), "the blob's record counts too few holds"))?;
+    let links = record.links - 1;
+    write(view, key::blob(digest), &BlobRecord { links, ..record });
+    // No client can learn any more that the blob exists, so no push can depend on it.
+    if links == 0 { shorten_lease(view, digest) } else { Ok(()) }
+}
+
 /// Adds one manifest to the reference count of a link.
 pub(super) fn reference<V: ViewMut>(view: &mut V, id: &RepositoryId, digest: &Digest) -> StateResult<(), V> {
     change_references(view, id, digest, |references| references.checked_add(1))
@@ -241,6 +260,7 @@ fn change_references<V: ViewMut>(
     write(view, key, &LinkRecord { references, ..link });
     if was_unused || references == 0 {
         usage::update_sizes(view, id, digest, references > 0)?;
+        usage::update_shared(view, id, digest, references > 0)?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
 /// runs of jobs, which will end as lost.
-const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZz789NBHQwdDaUGRPgKASOJeWVEY324FxX";
+const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZz789NBHQwdDaUGRPgKASOJeWVEY324FxX$!#%";
 /// First bytes of the keys that belong to Raft or to the old nodes, such as join tokens and copies.
 const DROPPED_KINDS: &[u8] = b"\0knjyhvu156";
 
@@ -55,17 +55,17 @@ pub fn migrate_value(
         _ if is_paused => Ok(None),
         key::CLUSTER => {
             let record = ClusterRecord::decode(&value).map_err(damaged)?;
-            // The other nodes are gone, so there is nothing to wait for.
-            Ok(Some(
-                ClusterRecord { cluster_id, is_incomplete: false, floor: 0, restored_ms, ..record }.encode(),
-            ))
+            // The other nodes are gone, so there is nothing to wait for. The floor stays: it keeps older releases out.
+            Ok(Some(ClusterRecord { cluster_id, is_incomplete: false, restored_ms, ..record }.encode()))
         }
         [b'b', ..] => {
             let record = BlobRecord::decode(&value).map_err(damaged)?;
             let copies = Copies::default().with_bucket(record.copies.is_in_bucket());
             Ok(Some(BlobRecord { copies, ..record }.encode()))
         }
-        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET | key::SETTINGS_VERSION => Ok(Some(value)),
+        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET | key::SETTINGS_VERSION | key::SHARED_COUNT => {
+            Ok(Some(value))
+        }
         // It guards uploads to the old nodes.
         key::REWIND => Ok(None),
         [kind, ..] if KEPT_KINDS.contains(kind) => Ok(Some(value)),
@@ -215,13 +215,13 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_gets_its_new_id_and_keeps_its_registry() {
+    fn the_cluster_gets_its_new_id_and_keeps_its_registry_and_its_floor() {
         let registry = proto::identity::RegistryId {
             account: "000000000001".parse().unwrap(),
             region: "home".parse().unwrap(),
         };
         let old =
-            ClusterRecord { cluster_id: [1; 16], registry, is_incomplete: false, floor: 0, restored_ms: 0 };
+            ClusterRecord { cluster_id: [1; 16], registry, is_incomplete: false, floor: 27, restored_ms: 0 };
         let new = migrate_value(key::CLUSTER, old.encode(), ([9; 16], 5)).unwrap().unwrap();
         assert_eq!(
             ClusterRecord::decode(&new).unwrap(),

@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod collection;
 pub mod copies;
 pub mod delegation;
+pub mod deleted_repository;
 pub mod document;
 pub mod edge_passwords;
 pub mod event;
@@ -224,8 +225,8 @@ fn change_images<V: ViewMut>(
         ImageCommand::Activate { repository, digest } => {
             image::storage_class::activate(view, context, &repository, &digest)
         }
-        ImageCommand::Protect { repository, digest, until_ms } => {
-            image::protection::set(view, context, &repository, digest.as_ref(), until_ms)
+        ImageCommand::Protect { repository, digest, until_ms, tag } => {
+            image::protection::set(view, context, &repository, (digest.as_ref(), tag.as_ref()), until_ms)
         }
         ImageCommand::ReleaseLink { repository, digest, lease_until_ms } => {
             collection::release_link(view, &repository, &digest, lease_until_ms)
@@ -238,7 +239,7 @@ fn change_images<V: ViewMut>(
         }
         ImageCommand::RecordPulls(pulls) => image::record_pulls(view, context, &pulls),
         ImageCommand::RecordTraffic(traffic) => usage::add_traffic(view, context, traffic),
-        ImageCommand::CountSizes { limit } => usage::count_all(view, limit),
+        ImageCommand::CountSizes { limit } => usage::count_all(view, context, limit),
         ImageCommand::Retired(command) => retired::apply(view, context, command),
     }
 }

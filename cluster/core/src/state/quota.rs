@@ -34,6 +34,7 @@ fn limit_or_default<V: View>(view: &V, quota: Quota, configured: Option<u64>) ->
     Ok(match configured {
         Some(limit) => limit,
         None if quota == Quota::Tags => default_tag_limit(layout::level(view)?),
+        None if quota == Quota::TrashHours && layout::level(view)? < format_level::NEXT => 24,
         None => quota.default_limit(),
     })
 }

@@ -1,5 +1,5 @@
 //! Deletes repositories in steps of limited size: first their manifests, then their links, and then the repositories
-//! themselves.
+//! themselves. What they had goes to the [trash for repositories](super::deleted_repository).
 //!
 //! One log entry deletes at most the requested number of rows. Its response tells whether rows are left, in which case
 //! the proposer repeats the command. The state does not store that a deletion has begun. After a crash between two
@@ -8,13 +8,14 @@
 //! so. If a push loses the links of its blobs, it is refused because of missing blobs. Unlinked blobs stay until their
 //! leases are over.
 
-use super::page::first_digests;
+use super::deleted_repository::{Bin, MAX_BYTES};
+use super::page::{first_digests, first_page};
 use super::records::{ApplyContext, StateResult, inconsistent, write};
 use super::repository::{is_empty, refused, repository, repository_count};
-use super::{image, job, link, tag};
+use super::{blob, collection, image, job, link, tag};
 use crate::command::{RepositoryRefusal, Response};
 use crate::key::{self, RepositoryId};
-use crate::record::{CountRecord, Job, RepositoryDocument};
+use crate::record::{CountRecord, Job, PinRecord, RepositoryDocument};
 use crate::view::{View, ViewMut};
 
 /// Returns the number of images that the next entry may delete, so that they have at most `max_tags` tags in total. At
@@ -53,7 +54,12 @@ pub(super) fn clear<V: ViewMut>(
             return Ok(refused(RepositoryRefusal::Protected));
         }
     }
+    let (bin, mut bytes) = (Bin::open(view, context, id)?, 0);
     for digest in &next.items {
+        if bytes >= MAX_BYTES {
+            return Ok(Response::RepositoryCleared { is_done: false });
+        }
+        bytes += bin.as_ref().map_or(Ok(0), |bin| bin.add_image(view, digest))?;
         image::delete::delete_manifest(view, id, digest)?;
     }
     Ok(Response::RepositoryCleared { is_done: !next.more })
@@ -72,16 +78,31 @@ pub(super) fn delete<V: ViewMut>(
     if !is_empty(view, id)? {
         return Ok(refused(RepositoryRefusal::NotEmpty));
     }
-    // Images in the trash need links, too.
+    let (bin, mut bytes) = (Bin::open(view, context, id)?, 0);
     let trashed = first_digests(view, &key::trash(id), limit)?;
     for digest in &trashed.items {
-        image::trash::remove(view, id, digest)?;
+        if bytes < MAX_BYTES {
+            bytes += bin.as_ref().map_or(Ok(0), |bin| bin.add_trashed(view, digest))?;
+            image::trash::remove(view, id, digest)?;
+        }
     }
-    if !trashed.items.is_empty() {
+    let pins = first_page(view, &key::pins(id), limit.max(1) as usize, |row| {
+        Ok((row.parse()?, row.record::<PinRecord, _>()?.digest))
+    })?;
+    if !pins.items.is_empty() {
+        pins.items.iter().for_each(|(name, _)| view.delete(key::pin(id, name)));
+        bin.as_ref().map_or(Ok(()), |bin| bin.add_pins(view, pins.items.into_iter().collect()))?;
+    }
+    if !trashed.items.is_empty() || pins.more {
         return Ok(Response::RepositoryCleared { is_done: false });
     }
     let next = first_digests(view, &key::links(id), limit)?;
     for digest in &next.items {
+        if let Some((bin, link)) = bin.as_ref().zip(blob::link(view, id, digest)?)
+            && collection::is_needed(view, id, digest, &link)?
+        {
+            bin.add_logo(view, *digest)?;
+        }
         if link::unlink(view, id, digest)? != Response::Unlinked {
             return Err(inconsistent(key::link(id, digest), "an empty repository has a referenced link"));
         }

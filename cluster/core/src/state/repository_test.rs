@@ -431,6 +431,7 @@ fn a_repository_is_cleared_in_parts_and_only_then_deleted() {
     cluster.refused(delete(9), R::NotEmpty);
     assert_eq!(cluster.run(clear(9)), cleared(true));
     assert_eq!(cluster.run(delete(1)), cleared(true));
+    assert_eq!(cluster.run(C::DropDeleted { repository: id("a"), created_ms: 1000 }), cleared(true));
     let name = b"home\0a";
     let remaining = cluster.view.iter().filter(|(key, _)| key.windows(name.len()).any(|part| part == name));
     assert_eq!(remaining.count(), 0);

@@ -16,9 +16,10 @@ use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::LeaseRecord;
 use crate::record::{
-    AccessKeyRecord, BlobRecord, ClusterRecord, DocumentRecord, EventRecord, ImageRecord, JobRecord,
-    JoinTokenRecord, LogTimeRecord, ManifestRecord, NodeRecord, PasswordExpiryRecord, Record, ReplicaRecord,
-    RepositoryRecord, RewindRecord, RobotTokenRecord, ScanRecord, TagRecord, TrashRecord, UserRecord,
+    AccessKeyRecord, BlobRecord, ClusterRecord, DeletedItem, DeletedRepository, DocumentRecord, EventRecord,
+    ImageRecord, JobRecord, JoinTokenRecord, LogTimeRecord, ManifestRecord, NodeRecord, PasswordExpiryRecord,
+    Record, ReplicaRecord, RepositoryRecord, RewindRecord, RobotTokenRecord, ScanRecord, TagRecord,
+    TrashRecord, UserRecord,
 };
 use crate::view::{View, ViewMut};
 
@@ -100,6 +101,17 @@ impl<R: Record> FutureRecords<R> {
     }
 }
 
+fn times_of_manifest(manifest: &mut ManifestRecord, visit: &mut dyn FnMut(&mut u64)) {
+    [&mut manifest.pushed_ms].into_iter().chain(&mut manifest.first_pushed_ms).for_each(visit);
+}
+
+fn dates_of_trash(trash: &mut TrashRecord, visit: &mut dyn FnMut(&mut u64)) {
+    [&mut trash.first_pushed_ms, &mut trash.pushed_ms, &mut trash.last_pull_ms]
+        .into_iter()
+        .flatten()
+        .for_each(visit);
+}
+
 fn times_of_image(image: &mut ImageRecord, visit: &mut dyn FnMut(&mut u64)) {
     let ImageRecord { pushed_ms, state } = image;
     visit(pushed_ms);
@@ -109,6 +121,8 @@ fn times_of_image(image: &mut ImageRecord, visit: &mut dyn FnMut(&mut u64)) {
         &mut state.activated_ms,
         &mut state.pushed_again_ms,
         &mut state.untagged_ms,
+        &mut state.copied_push_ms,
+        &mut state.pulls_known_ms,
     ];
     times.into_iter().flatten().for_each(visit);
 }
@@ -120,14 +134,12 @@ fn redate_images<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<u64, V> {
         key::parse_repository_of(key)
     }
     let in_event = |_: &[u8], event: &EventRecord| Some(event.repository.clone());
-    let of_manifest: Times<ManifestRecord> = |manifest, visit| {
-        [&mut manifest.pushed_ms].into_iter().chain(&mut manifest.first_pushed_ms).for_each(visit);
-    };
     let of_tag: Times<TagRecord> = |tag, visit| visit(&mut tag.pushed_ms);
     let of_event: Times<EventRecord> = |event, visit| visit(&mut event.time_ms);
 
     let mut all = TimesByRepository::new();
-    let manifests = FutureRecords::read(view, (key::MANIFESTS, of_manifest), in_key, (to_ms, &mut all))?;
+    let manifests =
+        FutureRecords::read(view, (key::MANIFESTS, times_of_manifest), in_key, (to_ms, &mut all))?;
     let images = FutureRecords::read(view, (key::IMAGES, times_of_image), in_key, (to_ms, &mut all))?;
     let tags = FutureRecords::read(view, (b"t", of_tag), in_key, (to_ms, &mut all))?;
     let events = FutureRecords::read(view, (key::EVENTS, of_event), in_event, (to_ms, &mut all))?;
@@ -202,8 +214,12 @@ fn clamp_dates<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<(), V> {
     clamp(view, key::LEASES, to_ms + MAX_LEASE_MS, |lease: &mut LeaseRecord, visit| {
         visit(&mut lease.until_ms)
     })?;
-    clamp(view, key::TRASH, to_ms, |trash: &mut TrashRecord, visit| {
-        trash.first_pushed_ms.iter_mut().for_each(visit)
+    clamp(view, key::TRASH, to_ms, dates_of_trash)?;
+    clamp(view, key::DELETED_ITEMS, to_ms, |item: &mut DeletedItem, visit| {
+        item.manifest.iter_mut().for_each(|manifest| times_of_manifest(manifest, visit));
+        item.image.iter_mut().for_each(|image| times_of_image(image, visit));
+        item.trashed.iter_mut().for_each(|trash| dates_of_trash(trash, visit));
+        item.tags.values_mut().for_each(|tag| visit(&mut tag.pushed_ms));
     })?;
     clamp(view, key::BLOBS, to_ms, |blob: &mut BlobRecord, visit| visit(&mut blob.created_ms))?;
     clamp(view, key::BLOBS, to_ms + LEASE_MS, |blob: &mut BlobRecord, visit| visit(&mut blob.lease_until_ms))
@@ -251,6 +267,9 @@ fn shift_lifetimes<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<(), V> {
     })?;
     shift(view, key::JOIN_TOKENS, to_ms, |token: &mut JoinTokenRecord, visit| {
         [&mut token.created_ms, &mut token.expires_ms].into_iter().for_each(visit);
+    })?;
+    shift(view, key::DELETED_REPOSITORIES, to_ms, |deleted: &mut DeletedRepository, visit| {
+        [&mut deleted.deleted_ms, &mut deleted.until_ms].into_iter().for_each(visit);
     })?;
     shift(view, key::TRASH, to_ms, |trash: &mut TrashRecord, visit| {
         [&mut trash.deleted_ms, &mut trash.until_ms].into_iter().for_each(visit);

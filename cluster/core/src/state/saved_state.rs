@@ -4,24 +4,24 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use proto::admin::repositories::OwnSettings;
 use proto::backup::SavedManifest;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::policy::{Effect, Policy, PolicyKind};
 
-use super::image::{Extent, manifest_to_copy, whole};
+use super::image::{self, Extent, whole};
 use super::migration::digest_of_blob;
 use super::page::all_rows;
 use super::records::StateResult;
 use super::{manifest, repository, tag};
 use crate::key::{self, RepositoryId};
-use crate::record::{ClusterRecord, ImageRecord, ManifestRecord, Record, RepositoryDocument, TagRecord};
+use crate::record::{ClusterRecord, ManifestRecord, Record, RepositoryDocument, TagRecord};
 use crate::view::{MemoryView, ViewMut};
 
 /// Number of contradictions that are described. The others are only counted.
 const MAX_EXAMPLES: usize = 100;
 /// First bytes of the keys from which [`SavedRepository`] takes links, manifests, tags and what guards them.
-const MANIFEST_KINDS: &[u8] = b"dilmMT";
+const MANIFEST_KINDS: &[u8] = b"$dilmMtT";
 
 /// Contradictions in a saved state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -165,32 +165,25 @@ impl SavedRepository {
 
     /// Keeps the pair if it belongs to a manifest or tag of the repository.
     pub fn add_pair(&mut self, key: Vec<u8>, value: Vec<u8>) {
-        let is_own = key
-            .split_first()
-            .is_some_and(|(kind, rest)| MANIFEST_KINDS.contains(kind) && rest.starts_with(&self.prefix));
+        let is_own = key == key::repository(&self.id)
+            || key
+                .split_first()
+                .is_some_and(|(kind, rest)| MANIFEST_KINDS.contains(kind) && rest.starts_with(&self.prefix));
         if is_own {
             self.rows.put(key, value);
         }
     }
 
-    /// Returns the repository's policy, if it denies anything.
-    pub fn denying_policy(&self) -> StateResult<Option<String>, MemoryView> {
-        let text =
-            repository::document(&self.rows, &self.id, RepositoryDocument::Policy)?.map(|record| record.text);
-        let denies = |text: &String| {
-            let policy = Policy::parse_stored(text.as_bytes(), PolicyKind::of_repository(&self.id.registry));
-            policy.statements.iter().any(|statement| statement.effect == Effect::Deny)
-        };
-        Ok(text.filter(denies))
+    pub fn protected_until_ms(&self) -> StateResult<Option<u64>, MemoryView> {
+        Ok(repository::repository(&self.rows, &self.id)?.and_then(|record| record.protected_until_ms))
     }
 
-    /// Returns the images whose protection lasts beyond `now_ms`.
-    pub fn protected_images(&self, now_ms: u64) -> StateResult<Vec<Digest>, MemoryView> {
-        let rows = all_rows(&self.rows, &key::images(&self.id), |row| {
-            let is_protected = row.record::<ImageRecord, _>()?.state.protected_until_ms > Some(now_ms);
-            is_protected.then(|| row.digest()).transpose()
-        })?;
-        Ok(rows.into_iter().flatten().collect())
+    pub fn settings(&self) -> StateResult<OwnSettings, MemoryView> {
+        let text = |kind| {
+            repository::document(&self.rows, &self.id, kind).map(|found| found.map(|record| record.text))
+        };
+        let record = repository::repository(&self.rows, &self.id)?.unwrap_or_default();
+        Ok(record.own_settings(text(RepositoryDocument::Policy)?, text(RepositoryDocument::LifecyclePolicy)?))
     }
 
     /// Returns all manifests whose content was saved, the oldest first. An index comes after its entries.
@@ -207,12 +200,23 @@ impl SavedRepository {
         for (_, image) in oldest_first {
             let parts = whole(view, id, &image, Extent::Parts)?.unwrap_or_default();
             for digest in parts.digests().chain([image]).filter(|digest| known.insert(*digest)) {
-                let Some(record) = manifest_to_copy(view, id, &digest)? else { continue };
+                let Some(found) = image::image(view, id, &digest)? else { continue };
+                let Some(record) = manifest::manifest_with_late_layers(view, id, &digest)? else { continue };
                 let Some(content) = manifest::manifest_content(view, id, &digest)? else { continue };
-                let first_pushed_ms = record.age_ms();
-                let (ManifestRecord { media_type, blobs, .. }, tags) =
-                    (record, tag::tags_of_manifest(view, id, &digest)?);
-                manifests.push(SavedManifest { digest, media_type, content, blobs, tags, first_pushed_ms });
+                let (tags, mut protected_tags) = (tag::tags_of_manifest(view, id, &digest)?, Vec::new());
+                for name in &tags {
+                    protected_tags.extend(image::is_protected_tag(view, id, name)?.then(|| name.clone()));
+                }
+                manifests.push(SavedManifest {
+                    digest,
+                    media_type: record.media_type,
+                    content,
+                    blobs: record.blobs,
+                    tags,
+                    pushes: found.pushes(),
+                    protected_until_ms: found.state.protected_until_ms,
+                    protected_tags,
+                });
             }
         }
         Ok(manifests)

@@ -1,5 +1,6 @@
 //! Tests that a contradictory state is described, and that one repository can be taken out of a state.
 
+use proto::copied::Copied;
 use proto::digest::Algorithm;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
@@ -115,8 +116,10 @@ fn a_repository_is_found_among_others_with_similar_names() {
         content: b"image".to_vec(),
         blobs: vec![digest("layer")],
         tags: vec!["v1".parse().unwrap()],
-        first_pushed_ms: 0,
+        pushes: Copied { first_push_ms: 0, last_push_ms: 0 },
+        protected_until_ms: None,
+        protected_tags: Vec::new(),
     };
     assert_eq!(saved.manifests().unwrap(), [image]);
-    assert_eq!(saved.rows.iter().count(), 4);
+    assert_eq!(saved.rows.iter().count(), 5);
 }

@@ -61,6 +61,12 @@ pub(super) fn apply<V: ViewMut>(
         C::DeleteDocument { repository, kind } => delete_in_repository(view, &repository, kind),
         C::Delete { repository, limit } => removal::delete(view, context, &repository, limit),
         C::Clear { repository, limit } => removal::clear(view, context, &repository, limit),
+        C::RestoreDeleted { repository, created_ms } => {
+            super::deleted_repository::restore_next(view, context, &repository, created_ms)
+        }
+        C::DropDeleted { repository, created_ms } => {
+            super::deleted_repository::drop_next(view, &repository, created_ms)
+        }
         C::PutRegistryDocument(put) => put_in_registry(view, context, put),
         C::DeleteRegistryDocument { registry, kind, id } => {
             delete_in_registry(view, context, &registry, kind, &id)

@@ -20,7 +20,7 @@ use crate::command::{
 };
 use crate::format_level::SupportedLevels;
 use crate::key::{self, RepositoryId};
-use crate::record::{LinkRecord, ManifestRecord, Record, RepositorySettings};
+use crate::record::{DeletedItem, LinkRecord, ManifestRecord, Record, RepositorySettings, TrashRecord};
 use crate::view::{MemoryView, StagedView, View, ViewMut};
 
 fn registry() -> RegistryId {
@@ -173,6 +173,12 @@ pub(super) fn check_counts(view: &MemoryView) {
     referrers.sort();
     assert_eq!(of_kind(view, b'f').into_keys().collect::<Vec<_>>(), referrers);
     assert_eq!(of_kind(view, b'M').len(), of_kind(view, b'm').len());
+    let trashed = of_kind(view, b'Z').into_values().map(|value| TrashRecord::decode(&value).unwrap().blobs);
+    let deleted = of_kind(view, b'#').into_values().map(|value| DeletedItem::decode(&value).unwrap().blobs);
+    trashed
+        .chain(deleted)
+        .flatten()
+        .for_each(|held| *links.entry(held.to_bytes().to_vec()).or_default() += 1);
     for (key, value) in of_kind(view, b'l') {
         let counted = references.remove(&key).unwrap_or(0);
         assert_eq!(LinkRecord::decode(&value).unwrap().references, counted);

@@ -2,13 +2,16 @@
 
 use std::time::Instant;
 
+use crate::output::warn;
 use clap::Subcommand;
 use proto::admin::job::{JobAction, JobInfo, JobRunInfo};
+use proto::admin::lifecycle::TrashContents;
 use serde::Serialize;
 
 use super::job::run_to_end;
 use crate::CommonArgs;
 use crate::client::ClientError;
+use crate::confirm::Confirmation;
 use crate::output::{bytes, format_time, or_dash, pairs, render};
 use crate::progress::{Countdown, StatusLine};
 
@@ -23,6 +26,11 @@ pub enum Command {
         /// seconds
         #[arg(long)]
         now: bool,
+        /// First delete all images and repositories in the trash for good. Includes --now
+        #[arg(long)]
+        empty_trash: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
         #[command(flatten)]
         options: CommonArgs,
     },
@@ -41,12 +49,32 @@ struct Collected {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Run { now, options } => collect(now, &options),
+        Command::Run { now, empty_trash, confirmation, options } => {
+            if empty_trash {
+                empty(&options, confirmation)?;
+            }
+            collect(now || empty_trash, !empty_trash, &options)
+        }
         Command::Show(options) => options.get(&format!("jobs/{JOB}"), describe),
     }
 }
 
-fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
+fn empty(options: &CommonArgs, confirmation: Confirmation) -> Result<(), ClientError> {
+    let client = options.client()?;
+    let TrashContents { manifests, repositories, bytes: size } = client.delete_many("trash?dry_run=true")?;
+    if manifests + repositories == 0 {
+        return Ok(());
+    }
+    confirmation.ask(&format!(
+        "The trash has {} (manifests: {manifests}, repositories: {repositories}). Nothing of it can be restored afterwards. Empty it?",
+        bytes(size)
+    ))?;
+    let TrashContents { manifests, repositories, .. } = client.delete_many("trash")?;
+    warn(&format!("the trash is emptied (manifests: {manifests}, repositories: {repositories})"));
+    Ok(())
+}
+
+fn collect(now: bool, has_trash: bool, options: &CommonArgs) -> Result<String, ClientError> {
     let client = options.client()?;
     let before: JobInfo = client.get(&format!("jobs/{JOB}"))?;
     let last = before.ended.last().map_or(0, |ended| ended.run.number);
@@ -68,13 +96,16 @@ fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
         let hint = match (now, collected.freed_bytes) {
             (false, 0) => "\nTo free data that was pushed 1 to 24 hours ago, use --now.",
             (true, 0) => {
-                "\nData that was pushed in the last hour stays for that hour, and an hourly run frees it then. Images \
-                 in the trash keep their space: `shoal image delete --permanent REPOSITORY@DIGEST` frees it."
+                "\nData that was pushed in the last hour stays for that hour, and an hourly run frees it then."
             }
             _ => "",
         };
+        let of_trash = match has_trash && collected.freed_bytes == 0 {
+            true => " Images in the trash keep their space: --empty-trash frees it.",
+            false => "",
+        };
         // The summary says why blobs were kept, such as for a push that is under way.
-        format!("freed {}\nLast run: {}{hint}\n", bytes(collected.freed_bytes), collected.summary)
+        format!("freed {}\nLast run: {}{hint}{of_trash}\n", bytes(collected.freed_bytes), collected.summary)
     }))
 }
 

@@ -19,6 +19,7 @@ use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::CommonArgs;
 use crate::client::Client;
 use crate::client::ClientError;
+use crate::confirm::Confirmation;
 use crate::output::warn;
 use crate::output::{bytes, columns, format_time, join_or_dash, render};
 use delete::DeleteArgs;
@@ -37,8 +38,13 @@ pub enum Command {
     /// Copy an image to another repository, with all its platforms, signatures and other attached documents. Within a
     /// region, no data is transferred
     Copy(CopyArgs),
-    /// Copy an image, then remove its tag here; if it has no other tag, delete the image too. By digest, move it with all its tags. Without a tag or digest, move all images of a repository
-    Move(CopyArgs),
+    /// Copy an image, then remove its tag here; if it has no other tag, delete the image too. By digest, move it with all its tags. Without a tag or digest, move all images of a repository, with its settings
+    Move {
+        #[command(flatten)]
+        args: CopyArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Show who moved a tag when, and from which image to which; the newest change first
     History(HistoryArgs),
     /// Show who pulled an image or one of its platforms from this repository, at all nodes and edges
@@ -51,8 +57,8 @@ pub enum Command {
         #[arg(long, value_name = "DIGEST")]
         to: Option<String>,
     },
-    /// Protect an image from deletion by users and lifecycle rules; without a tag or digest, protect a repository,
-    /// but not its images, from deletion
+    /// Protect an image from deletion by users and lifecycle rules. The named tag then neither moves nor goes. Without a
+    /// tag or digest, protect a repository, but not its images, from deletion
     Protect {
         #[command(flatten)]
         target: TargetArgs,
@@ -125,19 +131,19 @@ pub struct CopyArgs {
     options: CommonArgs,
 }
 
-/// Copies an image. With `removes`, also removes the tag in the source repository.
-fn copy(args: CopyArgs, removes: bool) -> Result<String, ClientError> {
+/// Copies an image. A move, which has a `confirmation`, also removes the tag in the source repository.
+fn copy(args: CopyArgs, confirmation: Option<Confirmation>) -> Result<String, ClientError> {
     let CopyArgs { from, to, registry, to_registry, options } = args;
     let request = ImageCopyRequest {
         to_registry: to_registry.or_else(|| registry.clone()).map(|registry| registry.to_string()),
         registry: registry.map(|registry| registry.to_string()),
         from,
         to,
-        removes,
+        removes: confirmation.is_some(),
     };
     let client = options.client()?;
-    if removes && !request.from.contains([':', '@']) {
-        let moved = rename::move_all(&client, &request)?;
+    if let Some(confirmation) = confirmation.filter(|_| !request.from.contains([':', '@'])) {
+        let moved = rename::move_all(&client, &request, confirmation)?;
         return Ok(render(options.output, &moved, |moved| rename::text(&request, moved)));
     }
     let copied = send_copy(&client, &request)?;
@@ -171,22 +177,21 @@ pub(super) fn protection_end(until_ms: u64) -> String {
 
 fn protect(target: TargetArgs, days: Option<u32>) -> Result<String, ClientError> {
     let TargetArgs { target, args } = target;
-    let limit = match (target.contains('@'), target.contains(':')) {
-        _ if days == Some(0) => "",
-        (true, _) => "",
-        (false, true) => "Its tags can still move or be removed, unless they are immutable.\n",
-        (false, false) => {
+    let limit = match target.contains(['@', ':']) || days == Some(0) {
+        true => "",
+        false => {
             "That stops only `shoal repo delete`. Its images can still be deleted, unless you protect each.\n"
         }
     };
     let request = ProtectionRequest { registry: args.registry(), target, days };
-    let text = |Protection { target, until_ms, missing_platforms }: &Protection| {
+    let text = |Protection { target, until_ms, tag, missing_platforms }: &Protection| {
         let state = match (days, until_ms) {
             (Some(0), _) => "can be deleted".to_owned(),
             (_, Some(until_ms)) => format!("is protected until {}", format_time(*until_ms)),
             (_, None) => "is protected".to_owned(),
         };
-        format!("{target} {state}\n{limit}{}", missing_text(missing_platforms))
+        let tag = tag.as_ref().map(|tag| format!(", with its tag {tag}")).unwrap_or_default();
+        format!("{target} {state}{tag}\n{limit}{}", missing_text(missing_platforms))
     };
     args.options.post("protection", &request, text)
 }
@@ -260,8 +265,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::ExplainPull(target) => explain_pull(target),
         Command::UpdateCost(args) => update_cost::run(&args),
         Command::Sbom { target, format, attach } => sbom(target, &format, attach),
-        Command::Copy(args) => copy(args, false),
-        Command::Move(args) => copy(args, true),
+        Command::Copy(args) => copy(args, None),
+        Command::Move { args, confirmation } => copy(args, Some(confirmation)),
     }
 }
 

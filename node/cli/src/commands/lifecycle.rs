@@ -9,18 +9,20 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use proto::admin::lifecycle_policy::LifecyclePolicyInfo;
+use proto::settings::{matches_wildcards, specificity};
 use serde_json::Value;
 use ureq::http::StatusCode;
 
 use self::plan::with_others;
-use super::registry_args::{RegistryArgs, RepositoryArgs};
+use super::registry_args::RegistryArgs;
 use super::setting::ChangeArgs;
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
 use crate::output::{format_time, render, warn};
-use plan::{Effect, confirm, plan, plan_rules, plan_table};
+use plan::{Effect, confirm, plan, plan_table};
 use proto::lifecycle::words::describe_document;
 use rules::RuleArgs;
+use set::Edit;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -38,12 +40,25 @@ pub enum Command {
         #[command(flatten)]
         change: ChangeArgs,
     },
+    /// Add a rule to those that a repository has. A rule for some tags comes before those for all
+    #[command(mut_group("RuleArgs", |group| group.required(true)))]
+    Add {
+        #[command(flatten)]
+        repositories: RepositoriesArgs,
+        #[command(flatten)]
+        rules: RuleArgs,
+        /// Add the rule also where all images would be deleted now
+        #[arg(long)]
+        allow_delete_all: bool,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
     /// Show the policy of a repository in words; with -o json, the policy document
     Show(RepositoriesArgs),
     /// Show what a policy would do to each image now, and why. Changes nothing
     Preview {
         #[command(flatten)]
-        repository: RepositoryArgs,
+        repositories: RepositoriesArgs,
         #[command(flatten)]
         rules: RuleArgs,
     },
@@ -54,10 +69,16 @@ pub enum Command {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Delete the policy of a repository. Its images are no longer deleted automatically
+    /// Delete the policy of a repository, so that its images are no longer deleted automatically. Or remove one rule
     Remove {
         #[command(flatten)]
         repositories: RepositoriesArgs,
+        /// Remove only the rule with this number in `shoal lifecycle show`
+        #[arg(long, value_name = "NUMBER")]
+        rule: Option<u32>,
+        /// Remove the rule also where the others would delete all images now
+        #[arg(long, requires = "rule")]
+        allow_delete_all: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -100,18 +121,21 @@ impl RepositoriesArgs {
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Set { repositories, rules, allow_delete_all, change } => {
-            set::run(&repositories, &rules, allow_delete_all, change)
+            set::run(&repositories, Edit::Set(&rules), allow_delete_all, change)
+        }
+        Command::Add { repositories, rules, allow_delete_all, change } => {
+            set::run(&repositories, Edit::Add(&rules), allow_delete_all, change)
         }
         Command::Show(repositories) => show(&repositories),
-        Command::Preview { repository: RepositoryArgs { repository, args }, rules } => {
-            let plan = plan_rules(&args.client()?, &args, &repository, &rules)?;
-            if !plan.accepts_usage_options {
-                rules.warn_of_basic_dialect();
-            }
-            Ok(render(args.options.output, &plan, plan_table))
-        }
+        Command::Preview { repositories, rules } => preview(&repositories, &rules),
         Command::Run { repositories, confirmation } => run_now(&repositories, confirmation),
-        Command::Remove { repositories, confirmation } => remove(&repositories, confirmation),
+        Command::Remove { repositories, rule: Some(number), allow_delete_all, confirmation } => set::run(
+            &repositories,
+            Edit::Remove(number),
+            allow_delete_all,
+            ChangeArgs { dry_run: false, confirmation },
+        ),
+        Command::Remove { repositories, rule: None, confirmation, .. } => remove(&repositories, confirmation),
     }
 }
 
@@ -170,6 +194,36 @@ fn describe(info: &LifecyclePolicyInfo, args: &RegistryArgs) -> String {
         is_paused.then(|| "  Paused: see `shoal job list`\n".to_owned()),
     ];
     format!("{repository}\n{rules}{}", runs.into_iter().flatten().collect::<String>())
+}
+
+/// For a pattern, leaves out the repositories that `set` would not change, or without rules, those that have no policy.
+fn preview(repositories: &RepositoriesArgs, rules: &RuleArgs) -> Result<String, ClientError> {
+    let (RepositoriesArgs { pattern, args }, policy) = (repositories, rules.policy()?);
+    let client = args.client()?;
+    if !repositories.is_pattern() {
+        return Ok(render(args.options.output, &plan(&client, args, pattern, policy, None)?, plan_table));
+    }
+    let (names, patterns) = repositories.with_patterns(&client)?;
+    let mut plans = BTreeMap::new();
+    for name in names {
+        let is_left_out = match policy {
+            Some(_) => patterns
+                .keys()
+                .any(|other| specificity(other) > specificity(pattern) && matches_wildcards(other, &name)),
+            None => client.get::<LifecyclePolicyInfo>(&policy_path(args, &name))?.policy.is_none(),
+        };
+        if !is_left_out {
+            plans.insert(name.clone(), plan(&client, args, &name, policy.clone(), None)?);
+        }
+    }
+    Ok(render(args.options.output, &plans, |plans| match plans.is_empty() {
+        true => format!("no rule applies to a repository like {pattern}\n"),
+        false => plans
+            .iter()
+            .map(|(name, plan)| format!("{name}\n{}", plan_table(plan)))
+            .collect::<Vec<_>>()
+            .join("\n"),
+    }))
 }
 
 fn run_now(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Result<String, ClientError> {

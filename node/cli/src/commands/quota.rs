@@ -21,7 +21,7 @@ pub enum Command {
         #[arg(value_name = "QUOTA", add = crate::complete::quota())]
         quota: Quota,
         /// Limit: a number, or a size such as 10GiB
-        #[arg(value_name = "LIMIT", value_parser = size::parse)]
+        #[arg(value_name = "LIMIT", value_parser = parse_limit)]
         limit: u64,
         #[command(flatten)]
         scope: ScopeArgs,
@@ -99,4 +99,9 @@ fn show(quotas: &Quotas) -> String {
         "{table}\n{}",
         columns(&["REPOSITORIES", "QUOTA", "LIMIT", "USED"], quotas.of_repositories.iter().map(row))
     )
+}
+
+fn parse_limit(text: &str) -> Result<u64, &'static str> {
+    size::parse(text)
+        .map_err(|_| "a plain number is needed, or for bytes a size such as 2TiB, 1.5 GiB or 500GB")
 }

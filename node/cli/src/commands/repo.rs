@@ -1,19 +1,19 @@
-//! `shoal repo`: lists, shows, creates and deletes repositories.
+//! `shoal repo`: lists, shows, creates, deletes and restores repositories.
 
 mod show;
 mod update;
 
 use clap::Subcommand;
-use proto::admin::lifecycle::Trash;
 use proto::admin::repositories::{
     NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, TwoRegions, TwoRegionsRequest,
 };
+use proto::admin::repositories::{RepositoryRestored, RepositoryUndo};
 use proto::settings::TagMutability;
 
 use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
-use crate::output::{bytes, columns, count, format_time, or_dash, render, warn};
+use crate::output::{bytes, columns, count, format_time, or_dash, render};
 use crate::query::with_query;
 
 #[derive(Debug, Subcommand)]
@@ -52,8 +52,18 @@ pub enum Command {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Delete a repository with all its images, after asking for confirmation
+    /// Move a repository with all its images to the trash, after asking for confirmation. Its name is free at once
     Delete {
+        #[command(flatten)]
+        repository: RepositoryArgs,
+        /// Delete it for good, also if it is in the trash already
+        #[arg(long)]
+        permanent: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Restore a deleted repository with its images and settings. For administrators
+    Undo {
         #[command(flatten)]
         repository: RepositoryArgs,
         #[command(flatten)]
@@ -82,7 +92,10 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let done: TwoRegions = args.client()?.post_until_done("repositories/two-regions", &request)?;
             Ok(render(args.options.output, &done, |done| two_regions(done, dry_run)))
         }
-        Command::Delete { repository, confirmation } => delete(repository, confirmation),
+        Command::Delete { repository, permanent, confirmation } => {
+            delete(repository, permanent, confirmation)
+        }
+        Command::Undo { repository, confirmation } => undo(repository, confirmation),
     }
 }
 
@@ -105,40 +118,71 @@ fn two_regions(done: &TwoRegions, dry_run: bool) -> String {
     )
 }
 
-fn delete(repository: RepositoryArgs, confirmation: Confirmation) -> Result<String, ClientError> {
+fn delete(
+    repository: RepositoryArgs,
+    permanent: bool,
+    confirmation: Confirmation,
+) -> Result<String, ClientError> {
     let RepositoryArgs { repository: name, args } = repository;
     let client = args.client()?;
     let send = |client: &Client, force: bool, dry_run: bool| {
-        let query = RepositoryDeletionQuery { registry: args.registry(), name: name.clone(), force, dry_run };
+        let query = RepositoryDeletionQuery {
+            registry: args.registry(),
+            name: name.clone(),
+            force,
+            permanent,
+            dry_run,
+        };
         client.delete_many::<RepositoryDeletion>(&with_query("repositories", &query))
     };
     let plan = send(&client, true, true)?;
+    let end = if plan.restorable_until_ms.is_some() {
+        "Delete it?"
+    } else {
+        "Nothing of it can be restored. Delete it?"
+    };
     if plan.images > 0 {
-        let question = format!(
-            "{name} has {}, {}. They cannot be restored. Delete the repository?",
-            contents(&plan),
-            bytes(plan.freed.bytes)
-        );
-        confirmation.ask(&question)?;
-    } else if let Ok(Trash { images, .. }) = client.get(&args.path("trash", &[("repository", name.as_str())]))
-        && let Some(first) = images.first()
-    {
-        // Scripts delete empty repositories without `--yes`.
-        let loss = format!(
-            "the trash of {name} goes with it, which has {}",
-            first.tags.first().unwrap_or(&first.digest)
-        );
-        warn(&loss);
-        confirmation.ask_if_terminal("These images cannot be restored. Delete the repository?")?;
+        confirmation.ask(&format!("{name} has {}, {}. {end}", contents(&plan), bytes(plan.freed.bytes)))?;
+    } else if permanent {
+        confirmation.ask(&format!("This deletes {name} with its trash. {end}"))?;
     }
     // For an empty repository no question was asked, so an image that was pushed meanwhile must not be deleted.
     let done = send(&client, plan.images > 0, false)?;
+    let undo = done.restorable_until_ms.map(|until_ms| {
+        let (until, registry) = (format_time(until_ms), args.option());
+        format!("Until {until}, an administrator can restore it: shoal repo undo {name}{registry}\n")
+    });
+    let undo = undo.unwrap_or_default();
     Ok(render(args.options.output, &done, |done| match done.images {
-        0 => format!("{name} is deleted\n"),
+        0 => format!("{name} is deleted\n{undo}"),
         _ => {
             let (space, time) = (bytes(done.freed.bytes), format_time(done.freed.by_ms));
-            format!("{name} is deleted, with {}. This frees up to {space} by {time}\n", contents(done))
+            format!("{name} is deleted, with {}. This frees up to {space} by {time}\n{undo}", contents(done))
         }
+    }))
+}
+
+fn undo(repository: RepositoryArgs, confirmation: Confirmation) -> Result<String, ClientError> {
+    let RepositoryArgs { repository: name, args } = repository;
+    let client = args.client()?;
+    let mut request =
+        RepositoryUndo { registry: args.registry(), name: name.clone(), deleted_ms: None, dry_run: true };
+    let plan: RepositoryRestored = client.post_slow("repositories/undo", &request)?;
+    let (manifests, deleted) = (count(plan.manifests, "manifest"), format_time(plan.deleted_ms));
+    if !plan.is_new {
+        confirmation.ask(&format!(
+            "{name} exists again. It keeps its settings and tags, and all who may pull from it get the {manifests} of the \
+             repository that was deleted on {deleted}. Restore them?"
+        ))?;
+    }
+    (request.deleted_ms, request.dry_run) = (Some(plan.deleted_ms), false);
+    let done: RepositoryRestored = client.post_slow("repositories/undo", &request)?;
+    Ok(render(args.options.output, &done, |done| {
+        let taken = done
+            .taken_tags
+            .iter()
+            .map(|tag| format!("The tag {tag} names another image now, and stays there\n"));
+        format!("{name} is restored, with {manifests}\n{}", taken.collect::<String>())
     }))
 }
 

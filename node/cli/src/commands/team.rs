@@ -66,6 +66,7 @@ fn show(details: &TeamDetails) -> String {
         ("findings", findings(totals)),
     ];
     let mut text = pairs(rows.into_iter().chain(details.quotas.iter().map(quota)));
+    text.extend(details.nearly_full.iter().map(|quota| format!("\nPushes may soon be refused: {quota}\n")));
     let row = |TeamRepository { name, figures }: &TeamRepository| {
         vec![name.clone(), bytes(figures.size_bytes), figures.pulls.to_string(), findings(figures)]
     };

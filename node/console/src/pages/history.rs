@@ -90,6 +90,7 @@ fn row(frame: &Frame, path: &str, change: &ImageChange, may_change: bool, now_ms
     let text = match kind.as_str() {
         "repository.created" => "repository created",
         "repository.deleted" => "repository deleted",
+        "tag.moved" | "image.pushed" if change.event.from_trash => "restored",
         "tag.moved" if previous.is_none() => "new tag of",
         "tag.moved" => "moved",
         "tag.deleted" => "tag deleted, was",

@@ -204,6 +204,7 @@ pub(super) fn change_row(frame: &Frame, event: &EventInfo, now_ms: u64) -> Chang
     let text = match event.kind.as_str() {
         "repository.created" => "repository created".to_owned(),
         "repository.deleted" => "repository deleted".to_owned(),
+        "tag.moved" | "image.pushed" if event.from_trash => format!("{image} restored"),
         "image.pushed" => format!("{image} pushed"),
         "image.pulled" => format!("{image} pulled"),
         "image.scanned" => match &event.findings {

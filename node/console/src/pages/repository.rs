@@ -195,6 +195,7 @@ mod tests {
             protected_until_ms: None,
             role: proto::role::Role::Image,
             first_pushed_ms: None,
+            last_pushed_ms: None,
             pushed_again_ms: None,
         }
     }

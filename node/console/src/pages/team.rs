@@ -55,6 +55,7 @@ pub struct TeamPage {
     frame: Frame,
     name: String,
     all_teams: String,
+    nearly_full: Vec<String>,
     summary: String,
     /// Names and addresses of the settings that the user may open.
     links: Vec<(&'static str, String)>,
@@ -124,6 +125,7 @@ impl TeamPage {
             if frame.registry.is_empty() { String::new() } else { format!(" --registry {}", frame.registry) };
         Self {
             name: team.name.to_string(),
+            nearly_full: details.nearly_full.clone(),
             all_teams: frame.link("/teams", &[]),
             summary: format!("{led_by}; {}", count(team.robots, "robot")),
             links: links.map(|(name, topic)| (name, topic.link(&frame, &[]))).collect(),

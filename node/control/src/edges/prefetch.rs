@@ -1,5 +1,5 @@
-//! Fetches the images that prefetch rules assign to this node, before a client pulls them, and the advisories if
-//! their gates need them. An edge also fetches the signatures of the images that it has served.
+//! Fetches the images that prefetch rules assign to this node, before a client pulls them, and what their
+//! gates read. An edge also fetches the latter for the images that it has served.
 //!
 //! Each node finds its rules in its own state, so no other node has to instruct it, and an edge continues after an
 //! interruption. Clients have priority: while a client waits for bytes, the next fetches are delayed by up to
@@ -12,15 +12,14 @@ use std::time::{Duration, Instant};
 use blobs::BlobCopy;
 use bytes::Bytes;
 use cluster_core::plan::prefetch::applies_to;
+use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use copies::holdings::held_bytes_here;
 use futures::future::join_all;
-use gates::gate::needed_advisories;
 use gates::scan::advisory_store::advisories_digest;
-use gates::scan::layer::stored_inventory;
 use macros::boxed;
 use node_core::images::Images;
-use node_core::images::served::{add_prefetched_images, find_served_images, signatures_of_served_images};
+use node_core::images::served::{add_prefetched_images, find_served_images, needs_of_served_images};
 use peer::exchange::PeerLocality;
 use proto::admin::rollout::Delay;
 use proto::digest::Digest;
@@ -72,6 +71,8 @@ struct PrefetchInput {
     recalls: u64,
     /// Gates on findings need the current ones.
     advisories: Option<Digest>,
+    /// Log index of each gate's last change. Empty on a node that keeps nothing for them.
+    gates: Vec<u64>,
     /// Changes when an edge serves another image.
     served: u64,
     /// Changes when a copy is deleted for room or found damaged.
@@ -167,11 +168,20 @@ impl Prefetch {
         let disk = self.images.store().blobs().metrics();
         let (rules, fetches): (Vec<_>, _) = (rules.collect(), &self.images.store().copies().fetches);
         let is_waiting = rules.iter().any(|(_, may_fetch)| !may_fetch) && fetches.progress(1).is_empty();
+        let (served, mut gates) = (self.images.served().version(), Vec::new());
+        if served > 0 || !rules.is_empty() {
+            for registry in state::document::registries(&reader)? {
+                let all =
+                    state::document::documents(&reader, &registry, RegistryDocument::Gate, None, usize::MAX)?;
+                gates.extend(all.items.into_iter().map(|(_, gate)| gate.changed_index));
+            }
+        }
         Ok(PrefetchInput {
+            gates,
             event: state::event::newest_number(&reader)?,
             recalls: state::document::settings_version(&reader)?,
             advisories: advisories_digest(self.images.store())?,
-            served: self.images.served().version(),
+            served,
             lost_copies: disk.evicted_copies.get() + disk.damaged_copies.get(),
             fetched: is_waiting.then(|| PeerLocality::ALL.map(|locality| fetches.received_bytes(locality))),
             rules,
@@ -181,7 +191,7 @@ impl Prefetch {
     async fn pending_copies(&self, rules: Vec<(PrefetchRule, bool)>) -> Result<PendingCopies, RegistryError> {
         let (reader, images) = (self.images.store().metadata().read_local()?, self.images.clone());
         let list = move || {
-            let mut blobs = signatures_of_served_images(&images)?;
+            let mut blobs = needs_of_served_images(&images)?;
             let (mut allowed_now, mut selected) = (blobs.clone(), Vec::new());
             let (since_ms, mut is_waiting) =
                 (images.store().clock().now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
@@ -190,21 +200,12 @@ impl Prefetch {
                 if images.store().edge().is_some() {
                     add_prefetched_images(&images, &rule.images)?;
                 }
-                let (mut wanted, mut advisories) = (BTreeMap::new(), BTreeMap::new());
+                let mut wanted = BTreeMap::new();
                 for image in selected_images(&reader, images.store().recalls(), &rule.images)? {
                     wanted.extend(&image.blobs);
                     let repository = &image.image.repository;
-                    if !advisories.contains_key(repository) {
-                        advisories.insert(repository.clone(), needed_advisories(images.store(), repository)?);
-                    }
-                    // A gate on findings must decide without the link, too.
-                    if let Some(advisories) = advisories[repository] {
-                        let mut needed = vec![advisories];
-                        for layer in image.blobs.keys() {
-                            needed.extend(stored_inventory(images.store(), layer)?);
-                        }
-                        add_copies(&reader, needed, &mut wanted)?;
-                    }
+                    let needs = gates::needs(images.store(), repository, &image.image.digest)?;
+                    add_copies(&reader, needs.blobs(&reader, repository)?, &mut wanted)?;
                     selected.push((image, *may_fetch));
                 }
                 if *may_fetch {

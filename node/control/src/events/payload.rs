@@ -19,7 +19,7 @@ pub enum EventDetail {
 
 /// Converts an event, without the fields that `detail` excludes.
 pub fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventInfo {
-    let EventRecord { time_ms, repository, change, actor, address, replicated_from, .. } = event;
+    let EventRecord { time_ms, repository, change, actor, address, replicated_from, is_restore, .. } = event;
     let shows_actors = detail >= EventDetail::Actor;
     let findings = match &change {
         Change::ImageScanned(_, counts) => Some(counts_by_severity(counts).collect()),
@@ -62,6 +62,7 @@ pub fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventI
         actor: if shows_actors { actor } else { String::new() },
         source: address.filter(|_| detail >= EventDetail::Source).map(|address| address.to_string()),
         replicated_from: replicated_from.filter(|_| shows_actors).map(|from| from.to_string()),
+        from_trash: is_restore,
     }
 }
 
@@ -104,6 +105,7 @@ pub(crate) fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
         replicated_from: info.replicated_from.as_ref().and_then(|from| from.parse().ok()),
         cause: None,
         route: None,
+        is_restore: info.from_trash,
         source: None,
     })
 }
@@ -155,6 +157,7 @@ mod tests {
             let repository = "000000000000/local/team/app".parse().expect("a repository");
             let (actor, address, replicated_from) = ("x".to_owned(), Some([10, 0, 0, 1].into()), None);
             let record = EventRecord {
+                is_restore: false,
                 time_ms: 7,
                 repository,
                 change,

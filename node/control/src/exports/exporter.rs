@@ -313,7 +313,7 @@ impl<'a> Exporter<'a> {
                         &name,
                         &record.media_type,
                         stored.content.into(),
-                        Some(record.age_ms()),
+                        Some(stored.pushes),
                     )
                     .await;
                 sent.map_err(|error| self.push_error(there, error))?;

@@ -15,15 +15,14 @@ use proto::admin::repositories::FreedSpace as FreedSpaceReport;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::name::{Reference, Tag};
-use proto::settings::Quota;
-use store::image_deletion::{DeletionRefusal, ImageDeletion, drop_deleted, drop_trashed};
+use store::image_deletion::{DeletionRefusal, ImageDeletion, drop_deleted};
+use store::removal::drop_trashed;
 
 use super::trashed;
 use crate::names::{parse_image_reference, tag_names};
 use crate::storage::freed_space::{FreedSpace, Scope};
 use crate::{Control, Error, Result};
 
-const HOUR_MS: u64 = 60 * 60 * 1000;
 /// Maximum attempts. A deletion starts again if the tags of the image change meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
@@ -127,9 +126,8 @@ fn report(
     is_permanent: bool,
 ) -> Result<Report> {
     let now_ms = state::log_time(reader)?;
-    let hours = state::quota::limit(reader, &repository.registry, Quota::TrashHours)?;
-    let in_trash = !deletion.is_of_tag() && !is_permanent && hours > 0;
-    let restorable_until_ms = in_trash.then(|| now_ms.saturating_add(hours.saturating_mul(HOUR_MS)));
+    let in_trash = !deletion.is_of_tag() && !is_permanent;
+    let restorable_until_ms = state::image::trash_end_ms(reader, repository, now_ms)?.filter(|_| in_trash);
     let unused_from_ms = restorable_until_ms.unwrap_or(now_ms);
     Ok(Report {
         repository: repository.name.to_string(),
@@ -137,6 +135,7 @@ fn report(
         removed_tags: tag_names(&deletion.removed_tags),
         remaining_tags: tag_names(&deletion.remaining_tags),
         deleted: deletion.manifests().map(|digest| digest.to_string()).collect(),
+        was_reserved: deletion.is_of_reserved_tag(),
         restorable_until_ms,
         freed: FreedSpaceReport { bytes: freed.bytes, by_ms: freed.freed_by_ms(unused_from_ms) },
     })
@@ -168,6 +167,7 @@ async fn empty_trash(
         remaining_tags: Vec::new(),
         deleted: deleted.iter().map(ToString::to_string).collect(),
         restorable_until_ms: None,
+        was_reserved: false,
         freed: FreedSpaceReport { bytes: freed.bytes, by_ms },
     })
 }
@@ -183,9 +183,9 @@ fn deletion_error(control: &Control, repository: &RepositoryId, refusal: Deletio
     };
     match refusal {
         DeletionRefusal::NotFound => Error::NoImage,
-        DeletionRefusal::Kept(KeepReason::Protected) => {
-            Error::conflict("the image is protected from deletion: end the protection first")
-        }
+        DeletionRefusal::Kept(KeepReason::Protected) => Error::conflict(
+            "the image is protected from deletion: end the protection with `shoal image unprotect`",
+        ),
         DeletionRefusal::Kept(KeepReason::InIndex(index)) => {
             let (tags, is_trashed) = find(&index).unwrap_or_default();
             let name = match &tags[..] {

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use cluster_core::key::RepositoryId;
 use flate2::read::GzDecoder;
 use proto::admin::images::HelmChart;
+use proto::image_manifests::CHART_CONFIGURATION_TYPE;
 use proto::manifest::Manifest;
 use proto::text_file;
 use serde_json::Value;
@@ -12,14 +13,13 @@ use serde_json::Value;
 use super::about::{self, Texts};
 use crate::Control;
 
-const CONFIGURATION_TYPE: &str = "application/vnd.cncf.helm.config.v1+json";
 const CONTENT_TYPE: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
 /// Bytes of a chart that are unpacked in search of its values. Helm writes them near the start.
 const MAX_UNPACKED_BYTES: u64 = 8 << 20;
 const MAX_VALUES_BYTES: u64 = 512 << 10;
 
 pub(super) fn is_chart(manifest: &Manifest) -> bool {
-    manifest.blobs.first().is_some_and(|blob| blob.media_type == CONFIGURATION_TYPE)
+    manifest.blobs.first().is_some_and(|blob| blob.media_type == CHART_CONFIGURATION_TYPE)
 }
 
 /// Also returns the chart's annotations. `None`: no node sends its configuration in time.

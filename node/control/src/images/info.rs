@@ -9,8 +9,8 @@ use cluster_core::record::{EndedScan, ScanState, StorageClass};
 use cluster_core::state::image::{Image, pulled_images};
 use cluster_core::state::{self, StateResult};
 use gates::scan::{PlatformImage, counts_by_severity, named_images};
-use proto::admin::images::UNKNOWN_AGE_MS;
 use proto::admin::images::{ArtifactKind, ImageInfo};
+use proto::copied::UNKNOWN_AGE_MS;
 use proto::digest::Digest;
 use proto::finding::Severity;
 use proto::image_manifests::is_own_tag;
@@ -104,6 +104,7 @@ impl<'a> ImageReader<'a> {
             pushed_ms: manifest.pushed_ms,
             first_pushed_ms: state.is_undated.then_some(UNKNOWN_AGE_MS).or(manifest.first_pushed_ms),
             pushed_again_ms: state.pushed_again_ms,
+            last_pushed_ms: Some(image.pushes().last_push_ms),
             pushed_by: origin.filter(|_| self.shows_authors).map(|origin| origin.pushed_by.clone()),
             last_pulled_ms: state.last_pull_ms,
             findings: worst_findings(&scans),

@@ -1,5 +1,4 @@
-//! Copies images between repositories, and protects images and repositories
-//! from deletion. Copying needs the permissions to pull and to push, protection needs the action that deletes.
+//! Copies images between repositories. That needs the permissions to pull and to push.
 
 mod about;
 pub mod batch;
@@ -10,6 +9,7 @@ pub mod history;
 mod info;
 pub mod layers;
 pub mod list;
+mod protection;
 pub mod recent_pushes;
 pub mod records;
 pub mod search;
@@ -17,26 +17,27 @@ pub(crate) mod tag_restore;
 pub mod trash;
 pub(crate) mod trashed;
 
+pub use protection::protect;
+
 use crate::names::named_tag;
 use auth::actor::{AccessError, Actor};
 use cluster_core::command::image::ImageCommand;
+use cluster_core::command::image::Pull;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, Whole, whole};
 use macros::boxed;
 use node_core::images::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags};
 use node_core::images::{self, CompleteImage, Completion, ImageError, Purpose};
-use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
+use proto::admin::image::{ImageCopied, ImageCopyRequest};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::replication::ReplicatedChanges;
 use proto::settings::Scenario;
 use runtime::telemetry::log::error_chain;
-use store::arrival::{make_whole, missing_parts};
 use store::image_deletion::{DeletionRefusal, ImageDeletion};
 use store::pull::find_manifest;
 
-use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{parse_image_name, parse_image_reference};
 use crate::{Control, Error, Result};
 use cluster_core::command::removal::Removal;
@@ -44,9 +45,6 @@ use cluster_core::record::Cause;
 use proto::ecr::OperationName as Ecr;
 use proto::image_manifests::is_own_tag;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// Longest time for which an image can be protected, in days. Without `--days`, the protection has no end.
-const MAX_DAYS: u32 = 36_500;
 /// Maximum attempts to delete the source of a move. An attempt fails if its tags change meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
@@ -88,9 +86,28 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
         Reference::Digest(_) => true,
     };
     if request.removes && !(from == to && is_same_image) {
+        pass_on_last_pull(control, (&from, &to), digest).await?;
         remove_source(control, actor, (&from, &reference), digest).await?;
     }
     Ok(result)
+}
+
+/// An image that is in use stays so under its new name.
+async fn pass_on_last_pull(
+    control: &Control,
+    (from, to): (&RepositoryId, &RepositoryId),
+    digest: Digest,
+) -> Result<()> {
+    let reader = control.metadata.read_local()?;
+    let image = state::image::image(&reader, from, &digest)?.filter(|_| from != to);
+    let last_ms = image.map(|image| state::image::last_pull_ms(&reader, from, &image)).transpose()?;
+    drop(reader);
+    if let Some(at_ms) = last_ms.flatten() {
+        control
+            .propose(ImageCommand::RecordPulls(vec![Pull { repository: to.clone(), digest, at_ms }]).into())
+            .await?;
+    }
+    Ok(())
 }
 
 /// Number of times that a copy reads its source. Under a small quota, a cache can evict it before it is leased.
@@ -138,11 +155,17 @@ async fn copy_image(
         if immutable_image(control, to, tag).await?.is_some_and(|present| present != digest) {
             return Err(Error::conflict(store::ManifestRefusal::TagImmutable(tag.clone())));
         }
+        if let Some(obstacle) = state::image::pin_obstacle(&control.metadata.read_local()?, to, tag, &digest)?
+        {
+            return Err(Error::conflict(store::ManifestRefusal::TagKept {
+                tag: tag.clone(),
+                reason: obstacle.to_string(),
+            }));
+        }
     }
     let (scenario, immutable_tags) = (Scenario::CreateOnPush, ImmutableTags::RefuseImage);
-    // Under its own name in another registry, the image is a replica and no new release.
-    let is_replica = from.name == to.name && from.registry != to.registry;
-    let kind = if purpose == Purpose::Move || is_replica { CopyKind::Move } else { CopyKind::Promotion };
+    let has_new_tag = from == to || !named_tag(reference).iter().all(|tag| tags.contains(tag));
+    let kind = if purpose == Purpose::Move && !has_new_tag { CopyKind::Move } else { CopyKind::Push };
     let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by: actor.author() };
     match node_core::images::copy::copy_image(images.upstreams(), copy, None).await? {
         Ok(()) => Ok((digest, ImageCopied { left_out, is_stale, ..copied(to, tags.first(), digest) })),
@@ -284,73 +307,4 @@ fn target_tag(requested: Option<Reference>, source: &Reference) -> Result<Option
         (None, Reference::Tag(tag)) => Ok(Some(tag.clone())),
         (None, Reference::Digest(_)) => Ok(None),
     }
-}
-
-#[boxed]
-pub async fn protect(control: &Control, actor: &Actor, request: ProtectionRequest) -> Result<Protection> {
-    let (name, reference) = parse_image_name(&request.target)?;
-    let repository = control.repository(request.registry.as_deref(), name)?;
-    let action = if reference.is_some() { Ecr::BatchDeleteImage } else { Ecr::DeleteRepository };
-    let protector = actor.changing_protection();
-    protector.require(action, &repository)?;
-    let digest = match reference {
-        // Archived images can be protected, too.
-        Some(Reference::Tag(tag)) => {
-            let reader = control.metadata.read().await?;
-            if let Some(pending) = state::pending_tag::pending_tag(&reader, &repository, &tag)?
-                && request.days != Some(0)
-            {
-                return Err(Error::Conflict(format!(
-                    "the tag's new image has not arrived yet, so name an image by its digest: \
-                     `shoal image protect {name}@{}{}` protects the new one",
-                    pending.digest,
-                    control.registry_option(&repository.registry)
-                )));
-            }
-            let found = state::tag::tag(&reader, &repository, &tag)?;
-            Some(found.ok_or(Error::NoImage)?.digest)
-        }
-        Some(Reference::Digest(digest)) => Some(digest),
-        None => None,
-    };
-    if let Some(digest) = &digest {
-        let tags = state::tag::tags_of_manifest(&control.metadata.read().await?, &repository, digest)?;
-        protector.require_each_tag(action, &repository, &tags)?;
-    }
-    let until_ms = match request.days {
-        None => Some(u64::MAX),
-        Some(0) => None,
-        Some(days) if days > MAX_DAYS => {
-            return Err(Error::Invalid(format!(
-                "at most {MAX_DAYS} days are allowed; without days, the protection has no end"
-            )));
-        }
-        Some(days) => Some(state::log_time(&control.metadata.read_local()?)? + u64::from(days) * DAY_MS),
-    };
-    // A job that protects what it deploys for some days must not end the protection of a release.
-    let reader = control.metadata.read().await?;
-    let present_ms = match &digest {
-        Some(digest) => state::image::image(&reader, &repository, digest)?
-            .and_then(|image| image.state.protected_until_ms),
-        None => {
-            state::repository::repository(&reader, &repository)?.and_then(|record| record.protected_until_ms)
-        }
-    };
-    drop(reader);
-    let until_ms = until_ms.and(until_ms.max(present_ms));
-    let target = digest.map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"));
-    let (upstreams, protected) = (&control.upstreams, digest.filter(|_| until_ms.is_some()));
-    control.refuse_on_edge()?;
-    let _leases = images::complete_cached(upstreams, actor, &repository, protected.as_slice()).await?;
-    let command = ImageCommand::Protect { repository: repository.clone(), digest, until_ms };
-    control.change_image(actor, command).await?.map_err(|_| UNEXPECTED_RESPONSE)?;
-    let mut missing_platforms = Vec::new();
-    if let Some(digest) = protected {
-        // What cannot be brought back is reported as missing.
-        _ = make_whole(upstreams.store(), &repository, digest, &actor.author()).await?;
-        missing_platforms.extend(
-            missing_parts(upstreams.store(), &repository, &digest).await?.iter().map(ToString::to_string),
-        );
-    }
-    Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX), missing_platforms })
 }

@@ -106,7 +106,10 @@ pub(crate) async fn restore_image(
             Ok(Restored { digest: digest.to_string(), tags, missing_platforms })
         }
         Ok(Err(RestoreError::NotFound)) => Err(Error::NotFound(match request.tag {
-            Some(_) => "the tag never pointed to another image before, or that image is deleted",
+            Some(_) => {
+                "the tag never pointed to another image before, or that image is deleted for good. `shoal image trash` lists \
+ the digests that can be restored, and `shoal repo undo` restores a deleted repository"
+            }
             None => "no such image in the trash",
         })),
         Ok(Err(RestoreError::TooMany(refusal))) => Err(Error::invalid(refusal)),

@@ -12,7 +12,7 @@ use store::image_deletion::DeletionRefusal;
 use store::push::restore_manifest;
 use store::{ManifestRefusal, RefusableResult, RegistryResult as Result, Store};
 
-use crate::storage::freed_space::{FreedSpace, Scope};
+use crate::storage::freed_space::{FreedSpace, Scope, TrashedBlobs};
 
 pub(crate) enum RestoreError {
     /// The image is not in the trash.
@@ -25,8 +25,8 @@ pub(crate) enum RestoreError {
 /// Restores an image from the trash, and returns its restored tags: `only_tag`, or all of its tags. Tags that point
 /// to another image now are not restored.
 ///
-/// First it restores everything in the trash that belongs to the image. Lifecycle policies count the days of all
-/// restored manifests from now. After a crash, some manifests may still be in the trash; a repeated call continues.
+/// First it restores everything in the trash that belongs to the image. For lifecycle rules, this is the last
+/// push of all restored manifests. After a crash, some manifests may still be in the trash; a repeated call continues.
 pub(crate) async fn restore(
     store: &Store,
     repository: &RepositoryId,
@@ -84,7 +84,7 @@ pub(crate) async fn tags_in_trash(
 
 /// Plans the permanent deletion of an image in the trash, with the images that [`restore`] would restore
 /// with it, except the platforms of other indexes there. If these are too many, they stay until they expire. Returns
-/// the digests for [`store::image_deletion::drop_trashed`].
+/// the digests for [`store::removal::drop_trashed`].
 pub(crate) async fn plan_emptying_trash(
     store: &Store,
     repository: &RepositoryId,
@@ -98,12 +98,12 @@ pub(crate) async fn plan_emptying_trash(
             Ok(images) => images,
             Err(index) => return Ok(Err(DeletionRefusal::Kept(KeepReason::InIndex(index)))),
         };
-        let mut blobs = Vec::new();
+        let mut blobs = TrashedBlobs::default();
         for image in &images {
             let record = state::image::trashed(&reader, repository, image)?;
-            blobs.extend(record.into_iter().flat_map(|record| record.blobs));
+            record.into_iter().for_each(|record| blobs.add(repository, record));
         }
-        let freed = FreedSpace::of_references(&reader, repository, blobs, scope)?;
+        let freed = FreedSpace::of_trash(&reader, blobs, scope)?;
         Ok::<_, StateError<StorageError>>(Ok((images, freed)))
     })?)
 }

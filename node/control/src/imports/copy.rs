@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use cluster_core::command::Command;
+use cluster_core::command::image::Provenance;
 use cluster_core::command::image::{ImageCommand, Pull};
 use cluster_core::document::{self, ImportRecord};
+use cluster_core::record::Source;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
 use cluster_core::state::import::{TagPlan, is_wanted, plan_tag};
@@ -15,17 +17,15 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;
 use node_core::images;
-use node_core::images::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags, copy_image};
 use outgoing::{Fault, source::SourceImage};
 use parking_lot::Mutex;
 use proto::admin::imports::PassCounts;
 use proto::digest::Digest;
-use proto::image_manifests::{ImageManifest, entries, is_own_tag};
+use proto::image_manifests::{entries, is_own_tag};
 use proto::import::{LastPull, SourceTimes, author_name, parse_time};
 use proto::manifest::{Descriptor, Manifest};
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::referrer_list::is_list;
-use proto::settings::Scenario;
 use serde_json::Value;
 use store::configuration::configuration_of;
 use store::mount::mount_blob;
@@ -75,6 +75,13 @@ struct Part {
     digest: Digest,
     manifest: Manifest,
     content: Vec<u8>,
+}
+
+impl Part {
+    fn put(&self, tags: Vec<Tag>, by: cluster_core::command::Author) -> ManifestPut {
+        let (content, manifest) = (self.content.clone(), self.manifest.clone());
+        ManifestPut { digest: self.digest, content, manifest, tags, condition: None, by }
+    }
 }
 
 #[derive(Default)]
@@ -178,30 +185,20 @@ impl<'a> RepositoryCopy<'a> {
     /// Adds the source's new signatures to the lists that a client has extended here, whose tags no longer follow it.
     async fn join_lists(&self, image: &SourceImage, list: &Part) -> ImportResult<()> {
         let SourceRepository { source, id, upstream, records, .. } = self.repository;
-        let mut tags = Vec::new();
         for tag in image.tags.iter().filter(|tag| !is_own_tag(tag, &list.digest) && is_list(&list.content)) {
             let known = records.tag(&source.upstreams.store().metadata().read_local()?, tag)?;
-            let is_new =
-                known.imported != Some(list.digest) && plan_tag(known, list.digest) == TagPlan::PushedHere;
-            tags.extend(is_new.then(|| tag.clone()));
+            if known.imported != Some(list.digest) && plan_tag(known, list.digest) == TagPlan::PushedHere {
+                let put = list.put(vec![tag.clone()], author_name(&upstream.url).into());
+                match images::put(source.upstreams, id, put, PutSource::List(&Provenance::from(Source::Push)))
+                    .await?
+                {
+                    // Lists that cannot be joined stay as they are here, and a verification names them.
+                    Ok(()) | Err(ManifestRefusal::OtherList(_)) => {}
+                    Err(refusal) => return Err(refusal.into()),
+                }
+            }
         }
-        if tags.is_empty() {
-            return Ok(());
-        }
-        let copy = ImageCopy {
-            from: id,
-            manifests: vec![ImageManifest { digest: list.digest, tags }],
-            to: id,
-            scenario: Scenario::CreateOnPush,
-            immutable_tags: ImmutableTags::Skip,
-            kind: CopyKind::Move,
-            by: author_name(&upstream.url).into(),
-        };
-        match copy_image(source.upstreams, copy, None).await? {
-            Err(ImageCopyError::Refused(refusal)) => Err(refusal.into()),
-            // Lists that cannot be joined stay as they are here, and a verification names them.
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Fails before the other layers and platforms of a recalled image are copied.
@@ -442,22 +439,15 @@ impl<'a> RepositoryCopy<'a> {
         ensure_repository_for(source.upstreams.store(), id, upstream).await?;
         let mut refused = None;
         loop {
-            let put = ManifestPut {
-                digest: part.digest,
-                content: part.content.clone(),
-                manifest: part.manifest.clone(),
-                tags: tags.clone(),
-                condition: None,
-                by: author_name(&upstream.url).into(),
-            };
+            let put = part.put(tags.clone(), author_name(&upstream.url).into());
             match images::put(source.upstreams, id, put, PutSource::Import { name: &source.name, times })
                 .await?
             {
                 Ok(()) => break,
                 // The image and its other tags are still stored.
-                Err(ManifestRefusal::TagImmutable(tag)) => {
-                    tags.retain(|other| *other != tag);
-                    refused = Some(ManifestRefusal::TagImmutable(tag));
+                Err(refusal) if refusal.fixed_tag().is_some() => {
+                    tags.retain(|other| Some(other) != refusal.fixed_tag());
+                    refused = Some(refusal);
                 }
                 Err(refusal) => return Err(refusal.into()),
             }

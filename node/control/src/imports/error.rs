@@ -93,6 +93,7 @@ impl ImportError {
             UpstreamError::Remote { source: RemoteError::Schema1, .. }
             | UpstreamError::Refused(
                 ManifestRefusal::TagImmutable(_)
+                | ManifestRefusal::TagKept { .. }
                 | ManifestRefusal::SizeMismatch(_)
                 | ManifestRefusal::Recalled(_),
             ) => Impact::Lasting,

@@ -57,7 +57,7 @@ pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> Impor
             Quota::Repositories,
             state::repository::repository_count(&reader, registry)?,
         )?,
-        free_bytes: free(Quota::Bytes, state::usage::registry_bytes(&reader, registry)?.bytes)?,
+        free_bytes: free(Quota::Bytes, state::usage::used_bytes(&reader, registry, "*")?)?,
         notes,
         next: page.cursor(),
     })
@@ -98,7 +98,7 @@ async fn measure(
     let reader = source.upstreams.store().metadata().read_local()?;
     let is_new = state::repository::repository(&reader, id)?.is_none();
     let added = bytes.saturating_sub(state::usage::repository_bytes(&reader, id)?);
-    let exceeded = state::usage::exceeded_quota(&reader, id, added)?
+    let exceeded = state::usage::exceeded_quota(&reader, id, &added.into())?
         .or((count > limit(Quota::Images)?).then_some(Quota::Images));
     refused.extend(exceeded.map(|quota| over_quota(id.name.to_string(), quota)));
     Ok(RepositoryPreview { name: id.name.to_string(), is_new, images: count, bytes, unmeasured })

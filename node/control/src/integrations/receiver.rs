@@ -336,6 +336,7 @@ mod tests {
 
     fn event(kind: &str) -> EventInfo {
         EventInfo {
+            from_trash: false,
             id: 7,
             time_ms: 1_700_000_000_000,
             kind: kind.to_owned(),

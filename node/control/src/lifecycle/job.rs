@@ -47,16 +47,14 @@ pub(crate) async fn apply_policy(
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let plan = RepositoryPlan::new(store, repository, policy, now_ms).await?;
-    let mut steps = plan.steps();
-    steps.truncate(MAX_IMAGES);
+    let steps = &plan.plan.steps[..plan.plan.steps.len().min(MAX_IMAGES)];
     let is_complete = steps.len() < MAX_IMAGES;
-    drop(plan);
     progress.total.store(steps.len() as u64, Relaxed);
     let add_progress = |count: usize| {
         progress.done.fetch_add(count as u64, Relaxed);
     };
     let LifecycleCounts { expired, archived, expired_images, archived_images, untagged, kept } =
-        execute_steps(store, &steps, &LIFECYCLE_AUTHOR.into(), add_progress).await?;
+        execute_steps(store, steps, &plan.images(), &LIFECYCLE_AUTHOR.into(), add_progress).await?;
     let kept = kept.len();
     let mut summary = format!(
         "{expired_images} images expired, {archived_images} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"

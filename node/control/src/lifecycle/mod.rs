@@ -10,23 +10,21 @@ pub mod policies;
 pub mod preview;
 pub mod pulls;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::BTreeSet;
 
 use auth::actor::Actor;
-use cluster_core::plan::lifecycle::{LifecycleDecision, LifecycleImage};
+use cluster_core::plan::lifecycle::{Listed, Outcome, Step};
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
-use proto::digest::Digest;
 use proto::lifecycle::Action;
 use runtime::wall_clock::now_ms;
-use store::account_setting::parse_lifecycle_policy;
 
 use crate::names::tag_names;
 use crate::{Control, Error, Result};
 use cluster_core::command::removal::Removal;
-use plan::{LifecycleCounts, LifecycleStep, RepositoryPlan, execute_steps};
+use plan::{LifecycleCounts, RepositoryPlan, execute_steps};
 use proto::ecr::OperationName as Ecr;
 use proto::image_manifests::is_own_tag;
 use proto::role::Role;
@@ -51,8 +49,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     }
     // The stored policy was checked when it was set.
     let policy = match request.policy {
-        Some(text) => parse_lifecycle_policy(&control.store, &repository.registry, &text)?
-            .map_err(|error| error.explain(&text)),
+        Some(text) => policies::parse_new(&text).map_err(|error| error.explain(&text)),
         None => {
             let stored =
                 state::repository::document(&reader, &repository, RepositoryDocument::LifecyclePolicy)?;
@@ -72,8 +69,6 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     let freed_bytes = tokio::task::block_in_place(|| plan.freed_bytes(&reader, &repository))?;
     drop(reader);
     let mut document = plan_document(&plan, format!("{at_ms}-{}", plan.fingerprint()), freed_bytes);
-    document.accepts_usage_options =
-        store::account_setting::accepts_usage_options(&control.store, &repository.registry)?;
     if let Some(id) = request.apply {
         if id != document.id {
             return Err(Error::conflict(
@@ -84,9 +79,9 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
         if document.archive > 0 {
             actor.require(Ecr::UpdateImageStorageClass, &repository)?;
         }
-        let steps = plan.steps();
+        let steps = &plan.plan.steps;
         tokio::task::block_in_place(|| {
-            steps.iter().try_for_each(|LifecycleStep { command, .. }| match &command.removal {
+            steps.iter().try_for_each(|Step { command, .. }| match &command.removal {
                 Removal::Tags(tags) => actor.require_each_tag(action, &repository, tags),
                 removal => {
                     let action =
@@ -98,7 +93,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
             })
         })?;
         let LifecycleCounts { expired, archived, untagged, kept, .. } =
-            execute_steps(&control.store, &steps, &actor.author(), |_| ()).await?;
+            execute_steps(&control.store, steps, &plan.images(), &actor.author(), |_| ()).await?;
         document.whole_images = plan.whole_images(&kept);
         (document.expire, document.archive, document.untag, document.kept) =
             (expired, archived, untagged, kept.len() as u64);
@@ -126,141 +121,82 @@ fn plan_time(id: &str, now_ms: u64) -> Result<u64> {
 }
 
 fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> LifecyclePlan {
-    let due = plan.due();
-    let archive = due.iter().filter(|due| due.action == Action::Archive).count() as u64;
-    let decisions: HashMap<Digest, &LifecycleDecision> =
-        plan.images.iter().zip(&plan.decisions).map(|(image, decision)| (image.digest, decision)).collect();
-    let due_decisions = due.iter().map(|due| {
-        let (action, done) = match due.action {
-            Action::Expire => ("expire", "expires"),
-            Action::Archive => ("archive", "is archived"),
-        };
-        let reason = match decisions.get(&due.image.digest) {
-            Some(LifecycleDecision::Referrer { subject }) => {
-                format!("{done} with {subject}, to which it refers")
-            }
-            _ => format!("{done} by rule {}", due.priority),
-        };
-        let LifecycleImage { digest, tags, .. } = due.image;
-        let own_tags = || tags.iter().filter(|tag| is_own_tag(tag, digest));
-        let reason = match plan.settings.prefetch.iter().find(|images| images.matches(digest, own_tags())) {
-            Some(images) => format!("{reason}, although the prefetch rule {} selects it", images.name()),
-            None => reason,
-        };
-        image_decision(due.image, action, Some(due.priority), reason)
-    });
-    let due_tags = plan.due_tags();
-    let tag_decisions = due_tags.iter().map(|due| {
-        let reason = format!(
-            "loses {} by rule {}, and stays with its other tags",
-            tag_names(&due.tags).join(", "),
-            due.priority
-        );
-        image_decision(due.image, "untag", Some(due.priority), reason)
-    });
-    let due_digests: HashSet<Digest> =
-        due.iter().map(|due| due.image.digest).chain(due_tags.iter().map(|due| due.image.digest)).collect();
-    let kept_images =
-        plan.images.iter().zip(&plan.decisions).filter(|(image, _)| !due_digests.contains(&image.digest));
-    let kept_decisions = kept_images.map(|(image, decision)| {
-        let (rule, reason) = why_kept(plan, image, decision);
-        image_decision(image, "keep", rule, reason)
-    });
-    let owners = owners(plan);
-    let with_owner = |decision: ImageDecision| ImageDecision {
-        belongs_to: owners.get(&decision.digest).cloned(),
-        ..decision
-    };
+    let manifests = &plan.plan.manifests;
+    let count = |wanted| plan.plan.changes().filter(|(.., action)| *action == wanted).count() as u64;
+    let loses_tags = |(_, outcome): &&(Listed, Outcome)| matches!(outcome, Outcome::LosesTags { .. });
+    let (changed, kept): (Vec<_>, Vec<_>) =
+        manifests.iter().partition(|one| loses_tags(one) || matches!(one.1, Outcome::Changes { .. }));
+    let decisions = changed.into_iter().chain(kept).take(MAX_DECISIONS);
     LifecyclePlan {
         id,
-        images: plan.images.len() as u64,
-        expire: due.len() as u64 - archive,
-        archive,
-        untag: due_tags.len() as u64,
+        images: manifests.len() as u64,
+        expire: count(Action::Expire),
+        archive: count(Action::Archive),
+        untag: manifests.iter().filter(loses_tags).count() as u64,
         whole_images: plan.whole_images(&BTreeSet::new()),
-        accepts_usage_options: false,
+        accepts_usage_options: true,
         kept: 0,
         freed_bytes,
-        decisions: due_decisions
-            .chain(tag_decisions)
-            .chain(kept_decisions)
-            .take(MAX_DECISIONS)
-            .map(with_owner)
-            .collect(),
+        decisions: decisions.map(|(listed, outcome)| decision(plan, listed, outcome)).collect(),
     }
 }
 
-/// Returns the digest of the index or the subject to which each platform and each attachment belongs.
-fn owners(plan: &RepositoryPlan) -> HashMap<String, String> {
-    let owner = |(image, decision): (&LifecycleImage, &LifecycleDecision)| {
-        let owner = match (image.role, decision) {
-            (Role::Part, _) => image.parent_indexes.any,
-            (_, LifecycleDecision::Referrer { subject }) => Some(*subject),
-            _ => None,
-        };
-        Some((image.digest.to_string(), owner?.to_string()))
+fn decision(plan: &RepositoryPlan, listed: &Listed, outcome: &Outcome) -> ImageDecision {
+    let Listed { digest, tags, role, owners, .. } = listed;
+    let owner = owners.first().map(ToString::to_string).unwrap_or_default();
+    let keep = |rule, reason: &str| ("keep", rule, reason.to_owned());
+    let (action, rule, reason) = match outcome {
+        Outcome::Changes { priority, action } => {
+            let (action, done) = match action {
+                Action::Expire => ("expire", "expires"),
+                Action::Archive => ("archive", "is archived"),
+            };
+            let mut reason = match role {
+                Role::Part => format!("{done} with its index {owner}"),
+                Role::Attachment => format!("{done} with {owner}, to which it refers"),
+                Role::Image | Role::Leftover => format!("{done} by rule {priority}"),
+            };
+            let own_tags = || tags.iter().filter(|tag| is_own_tag(tag, digest));
+            if let Some(images) =
+                plan.settings.prefetch.iter().find(|images| images.matches(digest, own_tags()))
+            {
+                reason += &format!(", although the prefetch rule {} selects it", images.name());
+            }
+            (action, Some(*priority), reason)
+        }
+        Outcome::LosesTags { priority, tags } => {
+            let tags = tag_names(tags).join(", ");
+            (
+                "untag",
+                Some(*priority),
+                format!("loses {tags} by rule {priority}, and stays with its other tags"),
+            )
+        }
+        Outcome::Spared { priority, reason } => keep(Some(*priority), &reason.to_string()),
+        Outcome::Kept { priority } => keep(
+            Some(*priority),
+            &format!("rule {priority} selects and keeps it, so later rules do not apply"),
+        ),
+        Outcome::Belongs if *role == Role::Attachment => {
+            keep(None, &format!("it refers to {owner} and stays with it"))
+        }
+        Outcome::Belongs => keep(None, &format!("it is a part of the index {owner}")),
+        Outcome::Arriving => {
+            keep(None, "it was pushed without a tag within the last day, so its index may still come")
+        }
+        Outcome::Undated => keep(None, "it was imported without the time of its push, so rules skip it"),
+        Outcome::Unselected => keep(None, "no rule selects it"),
     };
-    plan.images.iter().zip(&plan.decisions).filter_map(owner).collect()
-}
-
-fn why_kept(
-    plan: &RepositoryPlan,
-    image: &LifecycleImage,
-    decision: &LifecycleDecision,
-) -> (Option<u32>, String) {
-    let (rule, by_rules) = reason_to_keep(decision);
-    let is_explained =
-        matches!(decision, LifecycleDecision::BlockedByIndex { .. } | LifecycleDecision::Protected);
-    match (image.parent_indexes.any, plan.spared.get(&image.digest)) {
-        (_, Some(reason)) => (rule, reason.to_string()),
-        (Some(index), _) if image.role == Role::Part && !is_explained => {
-            (rule, format!("it is a part of the index {index}"))
-        }
-        _ if image.counting.is_arriving && matches!(decision, LifecycleDecision::Kept { .. }) => {
-            (rule, "it was pushed without a tag within the last day, so its index may still come".to_owned())
-        }
-        _ => (rule, by_rules),
-    }
-}
-
-fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
-    match decision {
-        LifecycleDecision::Due { priority, .. } => {
-            (Some(*priority), "an index that is kept contains it".to_owned())
-        }
-        LifecycleDecision::Kept { priority } | LifecycleDecision::Untag { priority } => {
-            (Some(*priority), format!("rule {priority} selects and keeps it, so later rules do not apply"))
-        }
-        LifecycleDecision::BlockedByIndex { priority, index } => {
-            (Some(*priority), format!("the index {index} contains it, and would have to be deleted first"))
-        }
-        LifecycleDecision::Spared { priority } => (Some(*priority), "something needs it".to_owned()),
-        LifecycleDecision::Protected => (None, "it is protected".to_owned()),
-        LifecycleDecision::Undated => {
-            (None, "it was imported without the time of its push, so rules skip it".to_owned())
-        }
-        LifecycleDecision::Referrer { subject } => {
-            (None, format!("it refers to {subject} and stays with it"))
-        }
-        LifecycleDecision::DueWithSubject { priority, subject, .. } => {
-            (Some(*priority), format!("it refers to {subject}, which stays"))
-        }
-        LifecycleDecision::Unselected => (None, "no rule selects it".to_owned()),
-    }
-}
-
-fn image_decision(image: &LifecycleImage, action: &str, rule: Option<u32>, reason: String) -> ImageDecision {
     ImageDecision {
-        digest: image.digest.to_string(),
-        tags: tag_names(&image.tags),
-        pushed_ms: image.pushed_ms,
+        digest: digest.to_string(),
+        tags: tag_names(tags),
+        pushed_ms: listed.pushed_ms,
         action: action.to_owned(),
         rule,
         reason,
-        belongs_to: None,
+        belongs_to: matches!(role, Role::Part | Role::Attachment).then_some(owner),
     }
 }
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -75,7 +75,7 @@ pub(crate) async fn store(
     authorize(control, actor, Ecr::CreateRepositoryCreationTemplate, &registry, &new.repository)?;
     RepositoryPattern::of(registry.clone(), &new.repository).map_err(Error::invalid)?;
     let id: DocumentId = new.repository.parse().map_err(Error::invalid)?;
-    check_new(control, actor, &registry, &(&registry).into(), &new.policy)?;
+    check_new(actor, &(&registry).into(), &new.policy)?;
     Ok(control
         .documents(actor, &registry)
         .in_mode(mode)
@@ -99,6 +99,17 @@ pub async fn remove(control: &Control, actor: &Actor, query: PatternQuery) -> Re
         documents.delete::<PatternPolicy>(&id).await?;
     }
     patterns(control, actor, &registry).await
+}
+
+/// Returns the policy of a pattern to a caller who may change it.
+pub(crate) async fn to_change(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    pattern: &str,
+) -> Result<Option<String>> {
+    authorize(control, actor, Ecr::CreateRepositoryCreationTemplate, registry, pattern)?;
+    Ok(patterns(control, actor, registry).await?.patterns.remove(pattern))
 }
 
 fn authorize(
@@ -125,6 +136,6 @@ pub(crate) async fn patterns(
     }
     Ok(LifecyclePatterns {
         patterns: stored.into_iter().map(|Stored { id, value, .. }| (id.to_string(), value.0)).collect(),
-        accepts_usage_options: store::account_setting::accepts_usage_options(&control.store, registry)?,
+        accepts_usage_options: true,
     })
 }

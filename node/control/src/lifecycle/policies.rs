@@ -17,7 +17,7 @@ use proto::policy::Extensions;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use store::account_setting::parse_lifecycle_policy;
+use store::account_setting::account_settings;
 
 use crate::documents::{JSON_FIELDS, compare};
 use crate::names::read_repository;
@@ -48,7 +48,7 @@ pub async fn set(
     let new = request;
     let repository = control.repository(new.registry.as_deref(), &new.repository)?;
     actor.require(Ecr::PutLifecyclePolicy, &repository)?;
-    check_new(control, actor, &repository.registry, &(&repository).into(), &new.policy)?;
+    check_new(actor, &(&repository).into(), &new.policy)?;
     control.refuse_on_edge()?;
     let difference = difference_to(control, &repository, Some(&new.policy)).await?;
     let command =
@@ -56,6 +56,31 @@ pub async fn set(
     control.change_repository(actor, &repository, command).await?;
     record_change(actor, &repository, &difference);
     policy_info(control, &repository).await
+}
+
+/// Like [`set`], for ECR's API.
+#[boxed]
+pub async fn set_as_in_ecr(
+    control: &Control,
+    actor: &Actor,
+    new: NewLifecyclePolicy,
+) -> Result<LifecyclePolicyInfo> {
+    let repository = control.repository(new.registry.as_deref(), &new.repository)?;
+    actor.require_in_advance(Ecr::PutLifecyclePolicy, &repository, None)?;
+    refuse_extensions(control, &repository.registry, &new.policy)?;
+    set(control, actor, new).await
+}
+
+/// In a strict registry, fails if Amazon would refuse the policy. Only ECR's API asks.
+pub(crate) fn refuse_extensions(control: &Control, registry: &RegistryId, text: &str) -> Result<()> {
+    Ok(LifecyclePolicy::parse(text, account_settings(&control.store, registry)?.extensions()).map(drop)?)
+}
+
+/// Parses a policy that a client sends. ECR accepts patterns that match no tag, so only policies with extensions fail for
+/// these.
+pub(crate) fn parse_new(text: &str) -> Result<LifecyclePolicy, proto::lifecycle::LifecyclePolicyError> {
+    LifecyclePolicy::parse(text, Extensions::Refused)
+        .or_else(|_| LifecyclePolicy::parse(text, Extensions::Allowed)?.check_patterns())
 }
 
 /// Returns the rules of a policy as sentences, for a comparison.
@@ -88,14 +113,8 @@ fn record_change(actor: &Actor, RepositoryId { registry, name }: &RepositoryId, 
 ///
 /// The job that applies it has no policies, and which tags it will find is unknown. So a caller who is denied the
 /// deletion or archival of some tags may only set rules for untagged images.
-pub(crate) fn check_new(
-    control: &Control,
-    actor: &Actor,
-    registry: &RegistryId,
-    resource: &Resource,
-    text: &str,
-) -> Result<()> {
-    let policy = parse_lifecycle_policy(&control.store, registry, text)??;
+pub(crate) fn check_new(actor: &Actor, resource: &Resource, text: &str) -> Result<()> {
+    let policy = parse_new(text)?;
     let for_tagged = policy.rules().iter().filter(|rule| rule.selection.tags != TagStatus::Untagged);
     for action in for_tagged.filter_map(|rule| rule.action) {
         let needed = match action {

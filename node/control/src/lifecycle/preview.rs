@@ -23,7 +23,6 @@ use proto::policy::Extensions;
 use runtime::wall_clock::now_ms;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use store::account_setting::parse_lifecycle_policy;
 use store::{RegistryError, Store};
 use tokio::sync::Semaphore;
 
@@ -51,9 +50,8 @@ struct Preview {
 pub struct Row {
     pub digest: Digest,
     pub tags: Vec<Tag>,
+    /// Rows are sorted by this time, then by digest.
     pub pushed_ms: u64,
-    /// Time at which the image entered its storage class. Rows are sorted by this time, then by digest.
-    pub since_ms: u64,
     pub is_archived: bool,
     pub priority: u32,
     pub action: Action,
@@ -61,7 +59,7 @@ pub struct Row {
 
 impl Row {
     pub fn sort_key(&self) -> (u64, Digest) {
-        (self.since_ms, self.digest)
+        (self.pushed_ms, self.digest)
     }
 
     pub fn has_name(&self, name: &ImageIdentifier) -> bool {
@@ -121,7 +119,8 @@ pub async fn start(
     actor.require(Ecr::StartLifecyclePolicyPreview, repository)?;
     let policy = match policy {
         Some(text) => {
-            parse_lifecycle_policy(&control.store, &repository.registry, text)??;
+            super::policies::refuse_extensions(control, &repository.registry, text)?;
+            super::policies::parse_new(text)?;
             text.to_owned()
         }
         None => {
@@ -188,14 +187,13 @@ async fn rows(
     at_ms: u64,
 ) -> Result<Vec<Row>, RegistryError> {
     let plan = RepositoryPlan::new(store, repository, policy, at_ms).await?;
-    let rows = plan.due().into_iter().map(|due| Row {
-        digest: due.image.digest,
-        tags: due.image.tags.clone(),
-        pushed_ms: due.image.pushed_ms,
-        since_ms: due.image.in_class_since_ms(),
-        is_archived: due.image.state.class == StorageClass::Archived,
-        priority: due.priority,
-        action: due.action,
+    let rows = plan.plan.changes().map(|(listed, priority, action)| Row {
+        digest: listed.digest,
+        tags: listed.tags.clone(),
+        pushed_ms: listed.pushed_ms,
+        is_archived: listed.class == StorageClass::Archived,
+        priority,
+        action,
     });
     Ok(rows.collect())
 }

@@ -19,6 +19,7 @@ use cluster_core::readiness::{MIN_FREE_BYTES, MetadataState};
 use cluster_core::record::NodeRecord;
 use cluster_core::state;
 use cluster_core::state::principal::password_expiry::{LinkedPassword, linked_passwords};
+use cluster_core::state::usage::QuotaUse;
 use gates::Gates;
 use macros::boxed;
 use parking_lot::Mutex;
@@ -27,6 +28,7 @@ use proto::identity::NodeId;
 use runtime::cluster_clock::ClusterClock;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use runtime::telemetry::metrics::ProblemMetrics;
+use runtime::telemetry::metrics::QuotaLabels;
 use store::RegistryError;
 
 use crate::access::secrets::count_unreadable;
@@ -36,6 +38,7 @@ use crate::nodes::readiness::ReadinessMonitor;
 use crate::nodes::state_counts::StateCounts;
 use crate::replication::admission::denied_deletions;
 use crate::scans::readiness::scanning_facts;
+use crate::storage::trash::WholeTrash;
 
 /// Time between two checks. Longer with many full nodes, because each check asks all full nodes.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -57,8 +60,10 @@ pub struct ProblemMonitor {
     /// Nodes that are not ready for jobs, as of the last check.
     unready: Mutex<BTreeMap<NodeId, Availability>>,
     hindered_uploaders: Mutex<BTreeMap<NodeId, Hindrance>>,
-    /// The last result, and until when it is used.
+    /// The last result, and until when it is used, like the next two.
     credentials: Mutex<Option<(Credentials, Instant)>>,
+    quotas: Mutex<Option<(Vec<QuotaUse>, Instant)>>,
+    trash_bytes: Mutex<Option<(u64, Instant)>>,
 }
 
 /// Linked passwords, and the number of unreadable secrets.
@@ -86,6 +91,8 @@ impl ProblemMonitor {
             unready: Mutex::default(),
             hindered_uploaders: Mutex::default(),
             credentials: Mutex::default(),
+            quotas: Mutex::default(),
+            trash_bytes: Mutex::default(),
         };
         // An edge does not check regularly, so it has no metrics.
         if monitor.gates.store().edge().is_none() {
@@ -107,6 +114,12 @@ impl ProblemMonitor {
         let health = health(&problems);
         *self.health.lock() = Some(health);
         self.metrics.set_health(health);
+        let labels = |one: &QuotaUse| QuotaLabels {
+            registry: one.registry.to_string(),
+            quota: one.quota.as_str(),
+            repositories: one.repositories.clone(),
+        };
+        self.metrics.set_quotas(facts.quotas.iter().map(|one| (labels(one), one.percent())).collect());
         let changes = self.history.lock().update(problems, facts.now_ms);
         self.update_metrics();
         if self.gates.store().metadata().status().role == Role::Leader {
@@ -179,7 +192,9 @@ impl ProblemMonitor {
         *self.hindered_uploaders.lock() =
             nodes.iter().filter_map(|node| Some((node.node, hindrance(node, now_ms)?))).collect();
         let (linked_passwords, unreadable_secrets) = self.credentials(&reader)?;
-        Ok(ClusterFacts {
+        let mut facts = ClusterFacts {
+            quotas: self.quotas(&reader)?,
+            trash_bytes: 0,
             now_ms,
             has_quorum,
             is_observed_by_edge: self.gates.store().edge().is_some(),
@@ -204,6 +219,20 @@ impl ProblemMonitor {
                 .map(|current| current.stored.ancestry.kept(now_ms))
                 .unwrap_or_default(),
             bucket: counts.bucket.clone().filter(|_| self.gates.store().edge().is_none()),
+        };
+        if facts.lacks_room() && !facts.is_observed_by_edge {
+            facts.trash_bytes = seldom(&self.trash_bytes, || Ok(WholeTrash::read(&reader)?.bytes))?;
+        }
+        Ok(facts)
+    }
+
+    fn quotas(&self, reader: &StateReader) -> Result<Vec<QuotaUse>, RegistryError> {
+        seldom(&self.quotas, || {
+            let mut all = Vec::new();
+            for registry in state::document::registries(reader)? {
+                all.append(&mut crate::repositories::quotas::uses(reader, &registry, |_| true)?);
+            }
+            Ok(all)
         })
     }
 
@@ -223,17 +252,11 @@ impl ProblemMonitor {
         Ok(self.facts(&statuses, true, &self.counts().await?)?.time_ahead_ms())
     }
 
-    /// Reads all users and secrets, but spends at most a thousandth of the time on that.
+    /// Reads all users and secrets.
     fn credentials(&self, reader: &StateReader) -> Result<Credentials, RegistryError> {
-        let started = Instant::now();
-        if let Some((known, _)) = self.credentials.lock().as_ref().filter(|(_, until)| started < *until) {
-            return Ok(known.clone());
-        }
-        let found = tokio::task::block_in_place(|| -> Result<_, RegistryError> {
+        seldom(&self.credentials, || {
             Ok((linked_passwords(reader)?, count_unreadable(self.gates.store(), reader)?))
-        })?;
-        *self.credentials.lock() = Some((found.clone(), started + started.elapsed() * 1000));
-        Ok(found)
+        })
     }
 
     /// Records that the nodes in `statuses` have responded now. Returns the time of each node's last response.
@@ -325,4 +348,18 @@ fn has_other_log_line(kind: ProblemKind) -> bool {
         kind,
         NoQuorum | DamagedBlobs | CertificateExpires | CertificateNotRenewed | ClocksApart | FailedSource
     )
+}
+
+/// Calls `read`, which blocks, but spends at most a thousandth of the time on that. `last` has the result in between.
+fn seldom<T: Clone>(
+    last: &Mutex<Option<(T, Instant)>>,
+    read: impl FnOnce() -> Result<T, RegistryError>,
+) -> Result<T, RegistryError> {
+    let started = Instant::now();
+    if let Some((known, _)) = last.lock().as_ref().filter(|(_, until)| started < *until) {
+        return Ok(known.clone());
+    }
+    let found = tokio::task::block_in_place(read)?;
+    *last.lock() = Some((found.clone(), started + started.elapsed() * 1000));
+    Ok(found)
 }

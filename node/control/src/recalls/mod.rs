@@ -295,6 +295,7 @@ async fn announce(
             address: author.address,
             replicated_from: None,
             route: None,
+            is_restore: false,
             cause: None,
             source: None,
         };

@@ -253,6 +253,6 @@ fn failure_code(refusal: &ImageCopyError) -> (&'static str, Retry) {
         ImageCopyError::LayerLost(_) => ("LayerInaccessible", Retry::Soon),
         ImageCopyError::Refused(ManifestRefusal::OverQuota(_)) => OVER_QUOTA,
         ImageCopyError::TooMany(_) => ("LimitExceeded", Retry::Rarely),
-        ImageCopyError::Refused(_) | ImageCopyError::TagInUse(_) => ("UnableToReplicate", Retry::Rarely),
+        ImageCopyError::Refused(_) => ("UnableToReplicate", Retry::Rarely),
     }
 }

@@ -105,6 +105,7 @@ pub async fn create_repository(
             deletion::delete_repository(&control.store, repository, IfNotEmpty::Refuse, &actor.author())
                 .await?;
         deleted.map_err(|refusal| control.repository_error(repository, refusal))?;
+        store::repository_steps::drop_deleted(&control.store, repository, created_ms).await?;
     }
     Ok((created_ms, stored?))
 }

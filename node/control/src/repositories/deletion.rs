@@ -1,15 +1,12 @@
-//! Deletes repositories, in steps that are small enough for one log entry each.
+//! Moves repositories to the trash, in steps that are small enough for one log entry each.
 
-use cluster_core::command::{Author, Command, RepositoryCommand, RepositoryRefusal, Response};
+use cluster_core::command::{Author, RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use store::delete::wait_until_applied;
-use store::{RefusableResult, RegistryError, Store};
+use store::repository_steps::{BATCH_SIZE, propose_until_done};
+use store::{RefusableResult, Store};
 
-/// Maximum number of images and links that one log entry deletes.
-const BATCH_SIZE: u32 = 500;
-/// Maximum number of tags that one log entry deletes, unless a single image has more.
-const MAX_TAGS: usize = 10_000;
 /// Maximum number of attempts. The deletion starts again if a client pushes to the repository meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
@@ -38,12 +35,12 @@ pub(crate) async fn delete_repository(
     for _ in 0..MAX_ATTEMPTS {
         if if_not_empty == IfNotEmpty::DeleteImages {
             let clear = RepositoryCommand::Clear { repository: repository.clone(), limit: BATCH_SIZE };
-            if let Err(refusal) = propose_until_done(store, clear, by).await? {
+            if let Err(refusal) = propose_until_done(store, clear, Some(by)).await? {
                 return Ok(Err(refusal));
             }
         }
         let delete = RepositoryCommand::Delete { repository: repository.clone(), limit: BATCH_SIZE };
-        match propose_until_done(store, delete, by).await? {
+        match propose_until_done(store, delete, Some(by)).await? {
             Err(RepositoryRefusal::NotEmpty) if if_not_empty == IfNotEmpty::DeleteImages => {}
             Err(refusal) => return Ok(Err(refusal)),
             Ok(()) => {
@@ -53,26 +50,4 @@ pub(crate) async fn delete_repository(
         }
     }
     Ok(Err(RepositoryRefusal::NotEmpty))
-}
-
-/// Proposes a command repeatedly until it has nothing left to do.
-async fn propose_until_done(
-    store: &Store,
-    mut command: RepositoryCommand,
-    by: &Author,
-) -> RefusableResult<(), RepositoryRefusal> {
-    loop {
-        if let RepositoryCommand::Clear { repository, limit } = &mut command {
-            let reader = store.metadata().read().await?;
-            let next = || state::removal::clear_limit(&reader, repository, BATCH_SIZE, MAX_TAGS);
-            *limit = tokio::task::block_in_place(next)?;
-        }
-        let command = Command::Repository(Box::new(command.clone())).with_author(by);
-        match store.metadata().propose(command).await? {
-            Response::RepositoryCleared { is_done: false } => {}
-            Response::RepositoryCleared { is_done: true } => return Ok(Ok(())),
-            Response::RepositoryRefused(refusal) => return Ok(Err(refusal)),
-            _ => return Err(RegistryError::Unexpected),
-        }
-    }
 }

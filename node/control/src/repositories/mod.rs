@@ -4,12 +4,14 @@ pub mod account_settings;
 pub mod catalog_data;
 pub(crate) mod deletion;
 pub mod immutable_tags;
+pub mod own_settings;
 pub mod quotas;
 pub mod regions;
 pub mod retention;
 pub mod rules;
 pub mod settings;
 pub mod templates;
+pub mod undo;
 pub mod usage;
 
 use crate::names::read_repository;
@@ -224,11 +226,34 @@ pub async fn delete(
     actor.require_in_advance(Ecr::DeleteRepository, &repository, None)?;
     let scope = if actor.may_on_cluster(Action::ReadMetrics)? { Scope::Cluster } else { Scope::Repository };
     let reader = control.metadata.read().await?;
-    let report = tokio::task::block_in_place(|| plan_deletion(&reader, &repository, query.force, scope))?;
-    drop(reader);
-    if !query.dry_run {
-        let if_not_empty = if query.force { IfNotEmpty::DeleteImages } else { IfNotEmpty::Refuse };
-        remove(control, actor, &repository, if_not_empty).await?;
+    let (id, is_permanent, dry_run) = (repository.clone(), query.permanent, query.dry_run);
+    let if_not_empty = if query.force { IfNotEmpty::DeleteImages } else { IfNotEmpty::Refuse };
+    let planned = tokio::task::block_in_place(move || plan_deletion(&reader, &id, &query, scope));
+    if is_permanent && matches!(planned, Err(Error::NoRepository)) {
+        undo::drop_all(control, actor, &repository, dry_run).await?;
+        let (name, freed) = (repository.name.to_string(), FreedSpace::default());
+        return Ok(RepositoryDeletion {
+            name,
+            images: 0,
+            whole_images: None,
+            freed,
+            restorable_until_ms: None,
+        });
+    }
+    let report = planned?;
+    if is_permanent
+        && !state::deleted_repository::of_name(&control.metadata.read_local()?, &repository)?.is_empty()
+    {
+        return Err(Error::conflict(
+            "nothing was deleted: this repository exists, and the trash has an earlier one of its name. To delete both for \
+             good, first delete this one without --permanent. To keep this one, run `shoal gc run --empty-trash`",
+        ));
+    }
+    if !dry_run {
+        let record = remove(control, actor, &repository, if_not_empty).await?;
+        if is_permanent {
+            store::repository_steps::drop_deleted(&control.store, &repository, record.created_ms).await?;
+        }
     }
     Ok(report)
 }
@@ -273,12 +298,12 @@ fn refuse_denied_tags(reader: &StateReader, actor: &Actor, repository: &Reposito
 fn plan_deletion(
     reader: &StateReader,
     repository: &RepositoryId,
-    is_forced: bool,
+    query: &RepositoryDeletionQuery,
     scope: Scope,
 ) -> Result<RepositoryDeletion> {
     let info = repository_info(reader, repository)?.ok_or(Error::NoRepository)?;
     let refused = |refusal| Error::Repository { name: repository.name.clone(), refusal };
-    if !is_forced && !state::repository::is_empty(reader, repository)? {
+    if !query.force && !state::repository::is_empty(reader, repository)? {
         return Err(refused(RepositoryRefusal::NotEmpty));
     }
     let now_ms = state::log_time(reader)?;
@@ -286,8 +311,17 @@ fn plan_deletion(
         return Err(refused(RepositoryRefusal::Protected));
     }
     let freed = freed_space::FreedSpace::of_repository(reader, repository, scope)?;
-    let freed = FreedSpace { bytes: freed.bytes, by_ms: freed.freed_by_ms(now_ms) };
-    Ok(RepositoryDeletion { name: info.name, images: info.images, whole_images: info.whole_images, freed })
+    let has_trash = !query.permanent && state::node::level(reader)? >= cluster_core::format_level::NEXT;
+    let restorable_until_ms = state::image::trash_end_ms(reader, repository, now_ms)?.filter(|_| has_trash);
+    let freed =
+        FreedSpace { bytes: freed.bytes, by_ms: freed.freed_by_ms(restorable_until_ms.unwrap_or(now_ms)) };
+    Ok(RepositoryDeletion {
+        name: info.name,
+        images: info.images,
+        whole_images: info.whole_images,
+        freed,
+        restorable_until_ms,
+    })
 }
 
 /// Fails unless the repository exists. For the steps of a push through ECR's API, which creates none.

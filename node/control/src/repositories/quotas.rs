@@ -123,6 +123,26 @@ pub(crate) async fn of_teams(
     Ok(list_visible(control, actor, registry, &Scope::Registry, teams).await?.of_repositories)
 }
 
+/// Returns how much of each quota is used, for the repositories that `is_wanted`. Leaves out those of caches, which make
+/// room by themselves. Blocks.
+pub(crate) fn uses(
+    reader: &StateReader,
+    registry: &RegistryId,
+    is_wanted: impl Fn(&RepositoryId) -> bool,
+) -> Result<Vec<usage::QuotaUse>, store::RegistryError> {
+    let mut uses = Vec::new();
+    for one in usage::quota_uses(reader, registry, is_wanted)? {
+        // Any name with a prefix has the same cache.
+        let name = one.repositories.replace("/*", "/a").parse().ok();
+        let cache = name.map(|name| {
+            store::cache_rule::cache_prefix_of(reader, &RepositoryId { registry: registry.clone(), name })
+        });
+        let is_of_cache = cache.transpose()?.flatten().is_some_and(|prefix| prefix.as_str() != "ROOT");
+        uses.extend((!is_of_cache).then_some(one));
+    }
+    Ok(uses)
+}
+
 /// Sets a quota, or restores its default.
 #[boxed]
 pub async fn set(

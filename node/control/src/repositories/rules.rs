@@ -9,14 +9,18 @@ use cluster_core::state::image::immutability::read_rule;
 use cluster_core::state::{self, patterns};
 use macros::boxed;
 use proto::admin::iam::GrantTarget;
-use proto::admin::rules::{AppliedRule, AppliedRules, DENYING_POLICY, Regions, RuleKind};
+use proto::admin::repositories::OwnSettings;
+use proto::admin::rules::{AppliedRule, AppliedRules, Regions, RuleKind};
 use proto::ecr::OperationName as Ecr;
 use proto::gate::words::conditions;
 use proto::gate::{Exception, GateMode};
 use proto::immutable_tags::describe_tags;
-use proto::lifecycle::words::describe_document;
+use proto::lifecycle::LifecyclePolicy;
+use proto::lifecycle::words::{describe, describe_document};
+use proto::policy::Extensions;
 use proto::policy::{Effect, Policy, PolicyKind};
 use proto::scanning::Frequency;
+use proto::settings::Scenario;
 use proto::settings::{DocumentId, TagMutability, specificity};
 
 use crate::access::delegation::Delegation;
@@ -36,7 +40,58 @@ pub async fn list(control: &Control, actor: &Actor, query: SettingQuery) -> Resu
     actor.require(Ecr::DescribeRepositories, id)?;
     let reader = control.read().await?;
     let record = state::repository::repository(&reader, id)?.ok_or(Error::NoRepository)?;
-    let found = RuleReader { reader, id, record };
+    applied(control, actor, &RuleReader { reader, id, record })
+}
+
+/// Returns the rules that apply only to the name `from`, and those that apply only to `to`. `own` travels between them.
+pub(super) async fn of_other_name(
+    control: &Control,
+    actor: &Actor,
+    (from, own): (&RepositoryId, &OwnSettings),
+    to: &RepositoryId,
+) -> Result<(Vec<AppliedRule>, Vec<AppliedRule>)> {
+    let of_name = async |id| {
+        // A new record has no settings and no documents of its own.
+        let found = RuleReader { reader: control.read().await?, id, record: RepositoryRecord::default() };
+        let mut rules = applied(control, actor, &found)?.rules;
+        if id == to
+            && own.lifecycle_policy.is_none()
+            && state::repository::repository(&found.reader, id)?.is_none()
+            && let Some((pattern, text)) = first_lifecycle_policy(&found.reader, id)?
+        {
+            let policy = LifecyclePolicy::parse(&text, Extensions::Allowed)?;
+            rules.extend(
+                policy.rules().iter().map(|rule| found.rule(RuleKind::Retention, &pattern, describe(rule))),
+            );
+        }
+        Ok::<_, Error>(rules)
+    };
+    let (before, after) = (of_name(from).await?, of_name(to).await?);
+    let only = |rules: &[AppliedRule], others: &[AppliedRule]| {
+        let is_other = |rule: &AppliedRule| {
+            others.iter().any(|other| {
+                (other.kind, &other.text, &other.exceptions) == (rule.kind, &rule.text, &rule.exceptions)
+            })
+        };
+        rules.iter().filter(|rule| !is_other(rule)).cloned().collect()
+    };
+    Ok((only(&before, &after), only(&after, &before)))
+}
+
+/// Returns the lifecycle policy that a push would give a new repository, with where it comes from.
+pub(super) fn first_lifecycle_policy(
+    reader: &StateReader,
+    id: &RepositoryId,
+) -> Result<Option<(String, String)>> {
+    let of_template = store::creation::template(reader, id, Scenario::CreateOnPush)?
+        .and_then(|found| found.lifecycle_policy);
+    let of_pattern = patterns::closest(reader, id, RegistryDocument::LifecyclePattern)?;
+    let of_pattern = of_pattern.map(|rule| (rule.pattern.to_string(), rule.record.text));
+    Ok(of_template.map(|text| ("its creation template".to_owned(), text)).or(of_pattern))
+}
+
+fn applied(control: &Control, actor: &Actor, found: &RuleReader<'_>) -> Result<AppliedRules> {
+    let id = found.id;
     let is_lead = Delegation::of(control, actor, &id.registry.account)?.covers(id.name.as_str());
     let (pulls, has_all_grants) = found.pulls(control, actor)?;
     let mut applied = AppliedRules { rules: found.immutability()?, hidden: Vec::new() };
@@ -108,9 +163,8 @@ impl RuleReader<'_> {
 
     /// A policy is a copy, so it counts as that of the closest pattern that has the same text.
     fn retention(&self) -> Result<Vec<AppliedRule>> {
-        let Some(policy) =
-            state::repository::document(&self.reader, self.id, RepositoryDocument::LifecyclePolicy)?
-        else {
+        let policy = state::repository::document(&self.reader, self.id, RepositoryDocument::LifecyclePolicy)?;
+        let Some(policy) = policy.filter(|_| self.record.lifecycle_index.is_some()) else {
             return Ok(Vec::new());
         };
         let same = patterns::matching(&self.reader, self.id, RegistryDocument::LifecyclePattern)?.into_iter();
@@ -171,10 +225,11 @@ impl RuleReader<'_> {
             &DocumentId::singleton(),
         )?;
         let more = "may allow or deny more: see `shoal who-can`";
-        if let Some(own) = state::repository::document(&self.reader, self.id, RepositoryDocument::Policy)? {
+        let own = state::repository::document(&self.reader, self.id, RepositoryDocument::Policy)?;
+        if let Some(own) = own.filter(|_| self.record.policy_index.is_some()) {
             let policy = Policy::parse_stored(own.text.as_bytes(), PolicyKind::of_repository(registry));
             let text = if policy.statements.iter().any(|statement| statement.effect == Effect::Deny) {
-                DENYING_POLICY.to_owned()
+                "its policy denies some requests, and may allow more: see `shoal who-can`".to_owned()
             } else {
                 format!("its policy {more}")
             };

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::access::resource_policies::{check_policy, require_role};
 use crate::documents::{DocumentPage, Fields, JSON_FIELDS, Members, Selection, Setting, Stored, refused};
-use crate::lifecycle::policies::check_new;
+use crate::lifecycle::policies::{check_new, refuse_extensions};
 use crate::{Control, DocumentRefusal, Error, Result};
 
 const MODE: &str = "imageTagMutability";
@@ -77,9 +77,9 @@ fn check_changes(
     if let Some(policy) = text(changes, "repositoryPolicy") {
         check_policy(control, registry, "repositoryPolicy", policy, PolicyKind::Repository)?;
     }
-    match text(changes, "lifecyclePolicy")
-        .map(|policy| check_new(control, actor, registry, &registry.into(), policy))
-    {
+    match text(changes, "lifecyclePolicy").map(|policy| {
+        refuse_extensions(control, registry, policy).and_then(|()| check_new(actor, &registry.into(), policy))
+    }) {
         Some(Err(Error::LifecyclePolicy(error))) => Err(Error::invalid_member("lifecyclePolicy", error)),
         checked => checked.unwrap_or(Ok(())),
     }

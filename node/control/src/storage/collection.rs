@@ -23,7 +23,9 @@ use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Command, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::state::collection::{SweepStep, UnusedLink, expired_trash, unused_blobs, unused_links};
+use cluster_core::state::collection::{
+    SweepStep, UnusedLink, expired_repositories, expired_trash, unused_blobs, unused_links,
+};
 use cluster_core::state::rewind::MIN_REWIND_MS;
 use cluster_core::state::{self, StateResult};
 use copies::holdings::HoldingsService;
@@ -89,8 +91,19 @@ impl GarbageCollection<'_> {
         )))
     }
 
-    /// Removes expired images from the trash, and returns their number.
+    /// Removes expired images and repositories from the trash, and returns the number of those images.
     async fn empty_trash(&self) -> Result<u64, JobError> {
+        let mut from = None;
+        loop {
+            let page = self.read_page(expired_repositories, from)?;
+            for (id, created_ms) in page.unused {
+                store::repository_steps::drop_deleted(self.store, &id, created_ms).await?;
+            }
+            from = page.next;
+            if from.is_none() {
+                break;
+            }
+        }
         let mut images = 0;
         let delete = |(repository, digest): &(RepositoryId, Digest)| {
             ImageCommand::DeleteExpiredTrash { repository: repository.clone(), digest: *digest }.into()

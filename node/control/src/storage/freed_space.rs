@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::TrashRecord;
 use cluster_core::record::{BlobRecord, Job};
 use cluster_core::state::{self, StateResult, blob};
 use proto::digest::Digest;
@@ -29,6 +30,29 @@ pub(crate) struct FreedSpace {
     leased_until_ms: u64,
 }
 
+/// For each blob, how many records of the trash hold it, and how many of each repository count as references of its link.
+#[derive(Default)]
+pub(crate) struct TrashedBlobs(BTreeMap<Digest, (u64, BTreeMap<RepositoryId, u32>)>);
+
+impl TrashedBlobs {
+    pub(crate) fn add(&mut self, id: &RepositoryId, record: TrashRecord) {
+        if record.holds_blobs {
+            return self.add_held(id, record.blobs);
+        }
+        for blob in record.blobs {
+            *self.0.entry(blob).or_default().1.entry(id.clone()).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn add_held(&mut self, id: &RepositoryId, blobs: Vec<Digest>) {
+        for blob in blobs {
+            let (holds, references) = self.0.entry(blob).or_default();
+            *holds += 1;
+            references.entry(id.clone()).or_default();
+        }
+    }
+}
+
 impl FreedSpace {
     /// Space that only these images of a repository need.
     pub(crate) fn of_images(
@@ -37,31 +61,40 @@ impl FreedSpace {
         images: impl IntoIterator<Item = Digest>,
         scope: Scope,
     ) -> StateResult<Self, StateReader> {
-        let mut blobs = Vec::new();
+        let mut references: BTreeMap<Digest, u32> = BTreeMap::new();
         for image in images {
             let manifest = state::manifest::manifest(reader, repository, &image)?;
-            blobs.extend(manifest.into_iter().flat_map(|manifest| manifest.blobs));
-        }
-        Self::of_references(reader, repository, blobs, scope)
-    }
-
-    /// Space of blobs that only deleted images need. Each blob is in `blobs` once for each deleted image that needs it.
-    pub(crate) fn of_references(
-        reader: &StateReader,
-        repository: &RepositoryId,
-        blobs: impl IntoIterator<Item = Digest>,
-        scope: Scope,
-    ) -> StateResult<Self, StateReader> {
-        let mut references: BTreeMap<Digest, u32> = BTreeMap::new();
-        for blob in blobs {
-            *references.entry(blob).or_default() += 1;
+            for blob in manifest.into_iter().flat_map(|manifest| manifest.blobs) {
+                *references.entry(blob).or_default() += 1;
+            }
         }
         let mut freed = Self::default();
         for (digest, references) in references {
             if let Some((link, record)) = blob::linked_blob(reader, repository, &digest)?
                 && link.references == references
             {
-                freed.add(&record, scope);
+                freed.add(&record, 1, scope);
+            }
+        }
+        Ok(freed)
+    }
+
+    /// Space that only these records of the trash need.
+    pub(crate) fn of_trash(
+        reader: &StateReader,
+        blobs: TrashedBlobs,
+        scope: Scope,
+    ) -> StateResult<Self, StateReader> {
+        let mut freed = Self::default();
+        for (digest, (mut links, references)) in blobs.0 {
+            let mut is_needed = false;
+            for (id, references) in references {
+                let link = blob::link(reader, &id, &digest)?;
+                is_needed |= link.as_ref().is_some_and(|link| link.references > references);
+                links += u64::from(link.is_some());
+            }
+            if let Some(record) = blob::blob(reader, &digest)?.filter(|_| !is_needed) {
+                freed.add(&record, links, scope);
             }
         }
         Ok(freed)
@@ -79,7 +112,7 @@ impl FreedSpace {
             let page = blob::links(reader, repository, after.as_ref(), PAGE_SIZE)?;
             for digest in &page.items {
                 if let Some(record) = blob::blob(reader, digest)? {
-                    freed.add(&record, scope);
+                    freed.add(&record, 1, scope);
                 }
             }
             if !page.more {
@@ -89,11 +122,12 @@ impl FreedSpace {
         }
     }
 
-    fn add(&mut self, blob: &BlobRecord, scope: Scope) {
+    /// `links` of the blob go.
+    fn add(&mut self, blob: &BlobRecord, links: u64, scope: Scope) {
         let is_freed = match scope {
             Scope::Repository => true,
-            Scope::Cluster => blob.links == 1,
-            Scope::Node(node) => blob.links == 1 && blob.copies.is_on(node),
+            Scope::Cluster => blob.links == links,
+            Scope::Node(node) => blob.links == links && blob.copies.is_on(node),
         };
         if is_freed {
             self.bytes = self.bytes.saturating_add(blob.size);
@@ -134,7 +168,7 @@ mod tests {
         };
         let bytes = |links, scope| {
             let mut freed = FreedSpace::default();
-            freed.add(&BlobRecord { links, ..blob.clone() }, scope);
+            freed.add(&BlobRecord { links, ..blob.clone() }, 1, scope);
             freed.bytes
         };
         let scopes = [Scope::Repository, Scope::Cluster, Scope::Node(first), Scope::Node(second)];

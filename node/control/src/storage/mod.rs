@@ -13,4 +13,5 @@ pub mod link;
 pub mod repair;
 pub mod scrub;
 pub mod scrub_status;
+pub mod trash;
 pub mod uploads;

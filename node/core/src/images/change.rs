@@ -6,6 +6,7 @@ use cluster_core::command::{Author, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
+use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
 use store::arrival::missing_parts;
 use store::push::store_manifest;
@@ -15,8 +16,10 @@ use store::{ManifestPut, ManifestRefusal, PutSource, RefusableResult, Removed, S
 use upstream::Upstreams;
 
 use super::during_move::check_against_move;
+use super::lists::put_list;
 
-/// Stores a manifest and moves tags to it, all or none. An edge gets the push of an OCI client only if it cannot forward
+/// Stores a manifest and moves tags to it, all or none. This is the receiver of every copy: it merges the dates, joins lists
+/// of signatures, and sets a tag only on a whole image. An edge gets the push of an OCI client only if it cannot forward
 /// it, and keeps it in its outbox.
 #[boxed]
 pub async fn put(
@@ -45,10 +48,19 @@ pub(super) async fn put_in_cluster(
     put: ManifestPut,
     source: PutSource<'_>,
 ) -> RefusableResult<(), ManifestRefusal> {
-    if matches!(source, PutSource::Oci { .. } | PutSource::Ecr | PutSource::Cluster | PutSource::Copy(_))
-        && let Err(refusal) = check_against_move(upstreams, repository, &put).await?
+    if matches!(
+        source,
+        PutSource::Oci { .. } | PutSource::Ecr | PutSource::Cluster | PutSource::Copy(_) | PutSource::List(_)
+    ) && let Err(refusal) = check_against_move(upstreams, repository, &put).await?
     {
         return Ok(Err(refusal));
+    }
+    if matches!(source, PutSource::List(_) | PutSource::Oci { list_base: Some(_), .. })
+        && let [tag] = &put.tags[..]
+        && !is_own_tag(tag, &put.digest)
+    {
+        let tag = tag.clone();
+        return put_list(upstreams.store(), repository, (put, tag), source).await;
     }
     store_manifest(upstreams.store(), repository, put, source).await
 }
@@ -69,7 +81,7 @@ pub async fn sparse_warning(store: &Store, repository: &RepositoryId, index: &Di
 pub enum Deletion {
     /// Only the tag. Its image stays.
     Tag(Tag),
-    /// One manifest, or one of its tags, by the rules of ECR's `BatchDeleteImage`. It bypasses the trash. Call
+    /// One manifest, or one of its tags, by the rules of ECR's `BatchDeleteImage`. Call
     /// [`store::delete::wait_until_applied`] after the last one of a request.
     Manifest(ImageIdentifier),
 }

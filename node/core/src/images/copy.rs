@@ -6,19 +6,19 @@
 //! last, so it becomes visible only when it is complete. A crash leaves unused links, which the job `collection`
 //! removes, and manifests that a repeated copy keeps.
 
-mod fallback_tag;
 mod link;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_core::command::{Author, Condition};
+use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
-use proto::digest::{Algorithm, Digest};
+use proto::copied::Copied;
+use proto::digest::Digest;
 use proto::image_manifests::{ImageManifest, TooManyManifests, is_own_tag};
 use proto::name::Tag;
 use proto::referrer_list::is_list;
@@ -26,7 +26,6 @@ use proto::settings::Scenario;
 use store::creation::ensure_repository;
 use store::error::RefusableResult;
 use store::stored_manifest::{StoredManifest, stored_manifest};
-use store::system_files::store_blob;
 use store::{ManifestPut, ManifestRefusal, PutSource};
 use tokio_util::sync::CancellationToken;
 use upstream::{UpstreamError, Upstreams};
@@ -35,17 +34,14 @@ use super::copy::link::link_blobs;
 use crate::images::change::put_in_cluster;
 use cluster_core::command::image::Provenance;
 use cluster_core::record::Source;
-use fallback_tag::FallbackTags;
 
 const MAX_CONCURRENT_MANIFESTS: usize = 16;
-/// Number of times that a manifest is copied again because its tags have changed meanwhile.
-const MAX_RETRIES: usize = 10;
 
 /// Handling of tags that the target repository does not allow to move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImmutableTags {
     /// Copy the image without the tag. If one of its fallback tags cannot move, copy everything else, and then return
-    /// [`ImageCopyError::TagInUse`].
+    /// [`ManifestRefusal::OtherList`].
     Skip,
     /// Refuse the image.
     RefuseImage,
@@ -54,9 +50,9 @@ pub enum ImmutableTags {
 /// Purpose of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyKind {
-    /// The copy is a new release.
-    Promotion,
-    /// The image keeps its age, as in a replication.
+    /// The copy counts as the last push.
+    Push,
+    /// The image keeps both its dates, as in a replication.
     Move,
     /// `passes_deletions`: the target also loses the signatures that the source has withdrawn.
     Replication { passes_deletions: bool },
@@ -96,13 +92,9 @@ pub enum ImageCopyError {
     /// The target repository refuses the image, as it would refuse a push.
     #[error(transparent)]
     Refused(#[from] ManifestRefusal),
-    #[error(
-        "the target repository has other signatures or documents under the tag {0}: delete that tag there, then copy again"
-    )]
-    TagInUse(Tag),
 }
 
-/// Copies an image. It is stored only after `previous` is cancelled, because images are dated by their arrival. Cancel
+/// Copies an image. It is stored only after `previous` is cancelled, because lists show images in the order of their arrival. Cancel
 /// safe: a repeated call continues.
 ///
 /// # Errors
@@ -123,7 +115,9 @@ pub async fn copy_image(
             match copied? {
                 // The part was deleted meanwhile, so it no longer belongs to the image.
                 Ok(()) | Err(ImageCopyError::NotFound) => {}
-                Err(refusal @ ImageCopyError::TagInUse(_)) if copy.immutable_tags == ImmutableTags::Skip => {
+                Err(refusal @ ImageCopyError::Refused(ManifestRefusal::OtherList(_)))
+                    if copy.immutable_tags == ImmutableTags::Skip =>
+                {
                     conflict = Err(refusal);
                 }
                 Err(refusal) => return Ok(Err(refusal)),
@@ -164,96 +158,52 @@ async fn copy_last(
             return Ok(copied);
         }
     }
-    copy_manifest(upstreams, copy, (image.digest, copy.source().into()), tags, None, &stored).await
+    copy_manifest(upstreams, copy, (image.digest, &stored), tags, Tags::Move).await
 }
 
 /// Copies a manifest that belongs to the image, unless the target repository has it.
 async fn copy_part(
     upstreams: &Upstreams,
     copy: &ImageCopy<'_>,
-    part: &ImageManifest,
+    ImageManifest { digest, tags }: &ImageManifest,
 ) -> RefusableResult<(), ImageCopyError> {
-    for _ in 0..MAX_RETRIES {
-        match try_to_copy_part(upstreams, copy, part).await? {
-            // A client has moved a tag since it was compared. The next attempt must see that change.
-            Err(ImageCopyError::Refused(ManifestRefusal::ConditionFailed(_))) => {
-                upstreams.store().metadata().wait_until_current().await?;
-            }
-            done => return Ok(done),
-        }
-    }
-    try_to_copy_part(upstreams, copy, part).await
-}
-
-async fn try_to_copy_part(
-    upstreams: &Upstreams,
-    copy: &ImageCopy<'_>,
-    part: &ImageManifest,
-) -> RefusableResult<(), ImageCopyError> {
-    let Some(stored) = stored_manifest(upstreams.store(), copy.from, &part.digest)? else {
+    let Some(stored) = stored_manifest(upstreams.store(), copy.from, digest)? else {
         return Ok(Err(ImageCopyError::NotFound));
     };
-    let (mut tags, is_copied) = {
+    let (tags_there, is_there) = {
         let reader = upstreams.store().metadata().read_local()?;
-        let replaces = (copy.kind == CopyKind::Replication { passes_deletions: true }).then(|| copy.source());
-        let mut tags = FallbackTags::read(&reader, copy.to, part, &stored, replaces.as_ref())?;
-        if copy.immutable_tags == ImmutableTags::RefuseImage
-            && let Some(tag) = tags.conflicting.pop()
-        {
-            return Ok(Err(ImageCopyError::TagInUse(tag)));
-        }
-        let existing = state::image::image(&reader, copy.to, &part.digest)?;
-        let is_complete = |existing: state::image::Image| {
-            existing.state.class == StorageClass::Active && existing.manifest.blobs == stored.record.blobs
+        let is_complete = |there: state::image::Image| {
+            there.state.class == StorageClass::Active && there.manifest.blobs == stored.record.blobs
         };
-        (tags, existing.is_some_and(is_complete))
+        let is_there = state::image::image(&reader, copy.to, digest)?.is_some_and(is_complete);
+        (state::tag::tags_of_manifest(&reader, copy.to, digest)?, is_there)
     };
-    if !is_copied || !tags.new.is_empty() {
-        let condition = Some(Condition::IfNoneMatchAny);
-        let copied =
-            copy_manifest(upstreams, copy, (part.digest, copy.source().into()), tags.new, condition, &stored)
-                .await?;
-        if copied.is_err() {
-            return Ok(copied);
-        }
+    let missing = Vec::from_iter(tags.iter().filter(|tag| !tags_there.contains(tag)));
+    if missing.is_empty() && !is_there {
+        return copy_manifest(upstreams, copy, (*digest, &stored), Vec::new(), Tags::Move).await;
     }
-    for mut list in tags.joined {
-        if let Some(config) = list.config {
-            let config = store_blob(upstreams.store(), copy.to, config.into(), &copy.by).await?;
-            list.manifest.record.blobs.push(config);
-        }
-        let digest = Digest::of(Algorithm::Sha256, &list.manifest.content);
-        let condition = Some(Condition::IfMatch(vec![list.replaces]));
-        // It also has signatures that were made in the target, so no replication may replace it.
-        let provenance = Provenance { replaces_list: true, ..Source::Push.into() };
-        let copied =
-            copy_manifest(upstreams, copy, (digest, provenance), vec![list.tag], condition, &list.manifest)
-                .await?;
-        if copied.is_err() {
-            return Ok(copied);
-        }
+    let mut result = Ok(());
+    for tag in missing {
+        result = result
+            .and(copy_manifest(upstreams, copy, (*digest, &stored), vec![tag.clone()], Tags::Join).await?);
     }
-    if !tags.movable.is_empty() {
-        let condition = Some(Condition::IfMatch(tags.replaceable));
-        let provenance = Provenance { replaces_list: true, ..copy.source().into() };
-        let copied =
-            copy_manifest(upstreams, copy, (part.digest, provenance), tags.movable, condition, &stored)
-                .await?;
-        if copied.is_err() {
-            return Ok(copied);
-        }
-    }
-    Ok(tags.conflicting.pop().map_or(Ok(()), |tag| Err(ImageCopyError::TagInUse(tag))))
+    Ok(result)
 }
 
-/// Copies a manifest and moves `tags` to it, if the condition holds for each of them.
+/// What happens to a tag that names another manifest in the target.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tags {
+    Move,
+    /// See [`PutSource::List`].
+    Join,
+}
+
 async fn copy_manifest(
     upstreams: &Upstreams,
     copy: &ImageCopy<'_>,
-    (digest, provenance): (Digest, Provenance),
+    (digest, stored): (Digest, &StoredManifest),
     mut tags: Vec<Tag>,
-    condition: Option<Condition>,
-    stored: &StoredManifest,
+    handling: Tags,
 ) -> RefusableResult<(), ImageCopyError> {
     if let Err(lost) = link_blobs(upstreams.store(), copy.to, &stored.record.blobs).await? {
         return Ok(Err(ImageCopyError::LayerLost(lost)));
@@ -261,29 +211,38 @@ async fn copy_manifest(
     // A repeated push counts as a use, and a backfill would repeat that of every image.
     if copy.by.replicated_from.is_some() {
         let reader = upstreams.store().metadata().read().await?;
-        let there = state::image::image(&reader, copy.to, &digest)?;
         let tags_there = state::tag::tags_of_manifest(&reader, copy.to, &digest)?;
-        let there =
-            there.filter(|there| there.state.class == StorageClass::Active && !there.state.is_evictable());
-        if there.is_some_and(|there| there.manifest.blobs == stored.record.blobs)
+        let is_current = |there: state::image::Image| {
+            there.state.class == StorageClass::Active
+                && !there.state.is_evictable()
+                && there.manifest.blobs == stored.record.blobs
+                && there.pushes().last_push_ms >= stored.pushes.last_push_ms
+        };
+        if state::image::image(&reader, copy.to, &digest)?.is_some_and(is_current)
             && tags.iter().all(|tag| tags_there.contains(tag))
         {
             return Ok(Ok(()));
         }
     }
-    let first_pushed_ms = (copy.kind != CopyKind::Promotion).then(|| stored.record.age_ms());
-    let provenance = Provenance { first_pushed_ms, ..provenance };
+    let provenance = Provenance {
+        source: copy.source(),
+        copied: Some(match copy.kind {
+            CopyKind::Push => Copied::pushed_again(stored.pushes.first_push_ms),
+            CopyKind::Move | CopyKind::Replication { .. } => stored.pushes,
+        }),
+        replaces_list: handling == Tags::Join
+            && copy.kind == CopyKind::Replication { passes_deletions: true },
+    };
+    let source =
+        if handling == Tags::Join { PutSource::List(&provenance) } else { PutSource::Copy(&provenance) };
     loop {
         let (manifest, content, by) = (stored.parse()?, stored.content.clone(), copy.by.clone());
-        // Without tags, the condition would apply to the manifest itself.
-        let condition = condition.clone().filter(|_| !tags.is_empty());
-        let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
-        match put_in_cluster(upstreams, copy.to, put, PutSource::Copy(&provenance)).await? {
-            Err(ManifestRefusal::TagImmutable(tag)) if copy.immutable_tags == ImmutableTags::Skip => {
-                tracing::warn!(repository = %copy.to, %tag, %digest, "an image arrives without its tag, which is immutable here");
-                tags.retain(|other| *other != tag);
-            }
-            done => return Ok(done.map_err(ImageCopyError::Refused)),
-        }
+        let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition: None, by };
+        let Err(refusal) = put_in_cluster(upstreams, copy.to, put, source).await? else { return Ok(Ok(())) };
+        let Some(tag) = refusal.fixed_tag().filter(|_| copy.immutable_tags == ImmutableTags::Skip) else {
+            return Ok(Err(refusal.into()));
+        };
+        tracing::warn!(repository = %copy.to, %tag, %digest, reason = %refusal, "an image arrives without its tag");
+        tags.retain(|other| other != tag);
     }
 }

@@ -7,6 +7,7 @@ mod change;
 mod complete;
 pub mod copy;
 mod during_move;
+mod lists;
 mod pull;
 mod read;
 mod referrers;

@@ -28,7 +28,7 @@ use upstream::watch::is_served_as_new;
 use upstream::{Freshness, ReadOptions, Reading, revalidate, upstream_of, upstream_of_image};
 
 use super::complete::lacks_cached_parts;
-use super::signatures::{counted_statements, fetch_signatures};
+use super::signatures::fetch_signatures;
 use super::{
     Answer, Checked, Fetcher, Forward, ImageError, Images, Intent, Pull, Purpose, Route, fetcher, may_fetch,
 };
@@ -276,7 +276,7 @@ impl Reader<'_> {
         // What is missing may be pushed after its image, so it is checked more often than tags.
         let may_have_come = age.is_none_or(|(age, _)| age >= MISSING_SIGNATURES_TTL);
         let mut is_due = may_have_come && decision.lacks_signatures();
-        for document in counted_statements(images.store(), repository, digest)? {
+        for document in gates::needs(images.store(), repository, digest)?.statements {
             is_due |= age.is_none_or(|(_, is_fresh)| !is_fresh)
                 || (may_have_come && !is_complete(images.store(), repository, &document)?);
         }

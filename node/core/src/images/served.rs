@@ -1,5 +1,4 @@
-//! Images that an edge has served. It keeps their signatures, so that a gate that is set later finds them while the
-//! edge is cut off.
+//! Images that an edge has served. It keeps what their gates read, so that these decide while the edge is cut off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -8,7 +7,6 @@ use std::sync::Arc;
 use blobs::{BlobCopy, Shard};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
-use gates::gate::signature_manifests;
 use lru::LruCache;
 use macros::boxed;
 use parking_lot::Mutex;
@@ -84,15 +82,16 @@ pub fn add_prefetched_images(images: &Images, selector: &ImageSelector) -> Resul
     Ok(())
 }
 
-/// Returns the blobs of the signatures that gates would read for the served images. Blocks.
-pub fn signatures_of_served_images(images: &Images) -> Result<BTreeMap<Digest, BlobCopy>> {
+/// Returns the blobs that gates read for the served images. Blocks.
+pub fn needs_of_served_images(images: &Images) -> Result<BTreeMap<Digest, BlobCopy>> {
     let served: Vec<_> = images.served().0.lock().images.iter().map(|(image, ())| image.clone()).collect();
     let (reader, mut found) = (images.store().metadata().read_local()?, BTreeMap::new());
     for (repository, digest) in served {
-        for signature in signature_manifests(&reader, &repository, &digest)? {
-            let record = state::manifest::manifest_with_late_layers(&reader, &repository, &signature)?;
-            add_copies(&reader, record.map(|record| record.blobs).unwrap_or_default(), &mut found)?;
-        }
+        add_copies(
+            &reader,
+            gates::needs(images.store(), &repository, &digest)?.blobs(&reader, &repository)?,
+            &mut found,
+        )?;
     }
     Ok(found)
 }

@@ -9,9 +9,10 @@ mod decision;
 pub mod gate_input;
 mod images_with_blob;
 mod keyless;
+mod needs;
 mod outbox_decision;
 mod signers;
-pub mod subject;
+mod subject;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -46,9 +47,9 @@ use decision::{decide, has_passing_platform};
 use gate_input::CollectedInput;
 use images_with_blob::{BlobIndexes, contains_blob, search_all};
 pub use keyless::TrustRoot;
+pub use needs::{Needs, needs};
 use outbox_decision::check_queued_image;
 use subject::Subject;
-pub use subject::signature_manifests;
 
 /// Maximum number of entries in each cache.
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
@@ -301,7 +302,7 @@ pub async fn check_blob(
     let is_needed = link.as_ref().is_some_and(|link| link.references > 0);
     let is_incomplete = match &decision {
         Some(decision) => candidates.more && !decision.is_allowed(),
-        // The index must never miss a manifest that needs the blob. Usually that manifest is in the trash.
+        // The index must never miss a manifest that needs the blob.
         None => candidates.more || is_needed,
     };
     if is_incomplete {
@@ -314,26 +315,19 @@ pub async fn check_blob(
         gates.state.remember_passed([passed]);
         return Ok(None);
     }
+    let is_in_trash = decision.is_none()
+        && (is_needed
+            || state::image::is_blob_in_trash(&gates.store().metadata().read_local()?, repository, digest)?);
     let without_image = |_| GateDecision {
         pattern,
         mode: GateMode::Enforce,
-        reasons: vec![Reason::NoImage { is_in_trash: is_needed }],
+        reasons: vec![Reason::NoImage { is_in_trash }],
         signers: Vec::new(),
         has_passing_platform: false,
         unscanned: Vec::new(),
         changed_index: gate.changed_index,
     };
     Ok(decision.or_else(|| link.map(without_image).map(Arc::new)))
-}
-
-/// Returns the blob with the advisories, if the gate of a repository needs them to decide.
-pub fn needed_advisories(store: &Store, repository: &RepositoryId) -> Result<Option<Digest>> {
-    match gate_of(store, repository)? {
-        Some((_, gate)) if Gate::read(&gate.text).is_ok_and(|gate| gate.scan.is_some()) => {
-            advisories_digest(store)
-        }
-        _ => Ok(None),
-    }
 }
 
 async fn images_that_may_contain(

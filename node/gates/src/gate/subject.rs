@@ -57,7 +57,7 @@ pub(super) struct Related {
     /// Manifests that may contain signatures, for each of `digests` that has any.
     pub(super) signatures: Vec<Vec<Digest>>,
     /// Attached VEX documents, which can change the images' findings, each with the number of its blobs.
-    vex_documents: Vec<(Digest, usize)>,
+    pub(super) vex_documents: Vec<(Digest, usize)>,
     /// Tags by which these documents can name the images.
     vex_tags: Vec<String>,
 }
@@ -200,19 +200,6 @@ pub(super) fn own_signatures(
     let mut own = Vec::from_iter(tagged.map(|tag| tag.digest));
     own.extend(attached_artifacts(reader, repository, digest, cosign::is_signature)?);
     Ok(own)
-}
-
-/// Returns the manifests in which a gate looks for signatures of an image: its own, and those of the indexes above it.
-pub fn signature_manifests(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    image: &Digest,
-) -> Result<Vec<Digest>> {
-    let mut found = Vec::new();
-    for digest in state::image::manifests_above(reader, repository, *image, MAX_INDEXES)? {
-        found.extend(own_signatures(reader, repository, &digest)?);
-    }
-    Ok(found)
 }
 
 fn hash(value: &impl Hash) -> Digest {

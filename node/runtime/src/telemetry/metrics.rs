@@ -138,6 +138,14 @@ struct HealthLabels {
 pub struct ProblemMetrics {
     counts: Family<ProblemLabels, Gauge>,
     health: Family<HealthLabels, Gauge>,
+    quotas: Family<QuotaLabels, Gauge>,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct QuotaLabels {
+    pub registry: String,
+    pub quota: &'static str,
+    pub repositories: String,
 }
 
 impl ProblemMetrics {
@@ -147,6 +155,17 @@ impl ProblemMetrics {
         let help =
             "1 for the state of the cluster as this full node sees it: `healthy`, `degraded` or `failing`";
         registry.register("health", help, self.health.clone());
+        let help = "Used part of a quota, for the 100 fullest. Those of caches are left out";
+        registry.register("quota_used_percent", help, self.quotas.clone());
+    }
+
+    /// Replaces all values.
+    pub fn set_quotas(&self, mut percents: Vec<(QuotaLabels, u64)>) {
+        percents.sort_by_key(|(_, percent)| std::cmp::Reverse(*percent));
+        self.quotas.clear();
+        for (labels, percent) in percents.iter().take(100) {
+            self.quotas.get_or_create(labels).set(i64::try_from(*percent).unwrap_or(i64::MAX));
+        }
     }
 
     pub fn set_health(&self, health: Health) {

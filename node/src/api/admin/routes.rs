@@ -115,6 +115,12 @@ fn repository_routes() -> Vec<Route> {
             "Keep copies of a repository's blobs in two regions",
             call(regions::set_two_regions, Body),
         ),
+        post("/repositories/undo", "Restore a deleted repository", call(repositories::undo::undo, Body)),
+        post(
+            "/repositories/like",
+            "Create a repository with the settings of another one",
+            call(repositories::own_settings::create_like, Body),
+        ),
         get("/repositories/rules", "List the rules that apply to a repository", call(rules::list, Query)),
         get(
             "/repositories/immutable-tags",
@@ -163,6 +169,7 @@ fn image_routes() -> Vec<Route> {
         ),
         post("/copies", "Copy or move an image", call(images::copy, Body)),
         post("/protection", "Protect an image or a repository from deletion", call(images::protect, Body)),
+        delete("/trash", "Empty the trash of the whole cluster", call(control::storage::trash::empty, Query)),
         get("/trash", "List deleted images that can be restored", call(images::trash::list, Query)),
         post(
             "/trash",

@@ -54,7 +54,7 @@ pub(super) async fn set_lifecycle(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let (repository, text) = (call.repository()?, call.input.text("lifecyclePolicyText"));
     let PolicyQuery { registry, repository: name } = policy_query(&repository);
     let new = NewLifecyclePolicy { registry, repository: name, policy: text.to_owned() };
-    call.run(policies::set(call.control, &call.actor, new)).await?;
+    call.run(policies::set_as_in_ecr(call.control, &call.actor, new)).await?;
     Ok(call.repository_output(&repository.name).with("lifecyclePolicyText", text))
 }
 

@@ -95,6 +95,9 @@ fn failure(
         }
         ManifestRefusal::OverQuota(exceeded) => Failure::new(Exception::LimitExceeded, exceeded.to_string()),
         ManifestRefusal::TagImmutable(tag) => Failure::image_tag_already_exists(&tag, name),
+        refusal @ (ManifestRefusal::TagKept { .. } | ManifestRefusal::OtherList(_)) => {
+            Failure::new(Exception::ImageTagAlreadyExists, refusal.to_string())
+        }
         refusal @ ManifestRefusal::Recalled(_) => Failure::invalid_parameter("imageManifest", refusal),
         refusal @ ManifestRefusal::SourceUnavailable(_) => {
             Failure::new(Exception::Server, refusal.to_string())

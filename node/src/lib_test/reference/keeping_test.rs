@@ -42,7 +42,7 @@ fn reasons() -> Vec<KeepReason> {
         prefetched("team/app:v1"),
         prefetched("team/*:v*"),
         Mirrored(tag()),
-        Pulled,
+        InUse,
         Leased,
         OnlyCopy,
         TooLarge,
@@ -54,7 +54,7 @@ fn causes() -> Vec<Cause> {
     vec![
         Cause::User,
         Cause::Rule(Expiry::default()),
-        Cause::Rule(Expiry { unpulled_since_ms: Some(0) }),
+        Cause::Rule(Expiry { unpulled_since_ms: Some(0), in_use_since_ms: None }),
         Cause::Replication { from: registry(), expiry: None },
         Cause::Replication { from: registry(), expiry: Some(Expiry::default()) },
         Cause::Upstream(Source::Cache(None)),

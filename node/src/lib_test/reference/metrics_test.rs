@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use proto::admin::Health;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
 use runtime::telemetry::edge_metrics::{ByRegion, EdgeFigures};
-use runtime::telemetry::metrics::{JobLabels, Metrics, OperationLabels};
+use runtime::telemetry::metrics::{JobLabels, Metrics, OperationLabels, QuotaLabels};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -36,7 +36,7 @@ const GROUPS: [(&str, &str, &str); 17] = [
     ("Requests", "", "http sent_by mirror"),
     ("Logins and the audit log", "", "logins provider audit"),
     ("Uploads", "", "uploads push"),
-    ("Blobs and disks", "", "disk blob cache scrub region_loss"),
+    ("Blobs and disks", "", "disk blob cache scrub region_loss quota"),
     (
         "Bucket",
         "Full nodes have these if a bucket stores the blobs. The stored and waiting blobs, and the \
@@ -123,6 +123,10 @@ fn scrape() -> String {
     }
     problems.set("x", 1);
     problems.set_health(Health::Healthy);
+    problems.set_quotas(vec![(
+        QuotaLabels { registry: "x".to_owned(), quota: "x", repositories: "x".to_owned() },
+        1,
+    )]);
     let one = || ByRegion::from([(("x".to_owned(), "x"), 1)]);
     edges.set(EdgeFigures { states: one(), problems: one(), bytes: one() });
     metrics.encode()

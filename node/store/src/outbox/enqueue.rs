@@ -190,6 +190,20 @@ impl Outbox {
         if !wrong_size.is_empty() {
             return Ok(Some(ManifestRefusal::SizeMismatch(wrong_size)));
         }
+        for tag in &put.tags {
+            let mut obstacle = state::image::pin_obstacle(reader, repository, tag, &put.digest)?;
+            if obstacle.is_none() && proto::image_manifests::is_own_tag(tag, &put.digest) {
+                obstacle = state::image::kind_obstacle(
+                    reader,
+                    repository,
+                    tag,
+                    put.manifest.artifact_type.as_deref(),
+                )?;
+            }
+            if let Some(obstacle) = obstacle {
+                return Ok(Some(ManifestRefusal::TagKept { tag: tag.clone(), reason: obstacle.to_string() }));
+            }
+        }
         if let Some(tag) = put.tags.first().filter(|_| base.is_some_and(|base| base != put.digest))
             && state::image::immutability::is_immutable(reader, repository, tag)?
         {

@@ -119,7 +119,7 @@ fn accepted(response: HttpResponse) -> Result<HttpResponse, Refusal> {
         403 | 409 if says("recalled") => Err(Refusal::Recalled),
         403 | 409 if says("gate ") => Err(Refusal::Gate),
         400 | 403 | 409 if says("quota") => Err(Refusal::Quota),
-        403 | 409 if says("protected") => Err(Refusal::Protected),
+        400 | 403 | 409 if says("protected") => Err(Refusal::Protected),
         400..500 if says("immutable") => Err(Refusal::Immutable),
         401 | 403 => Err(Refusal::Denied),
         404 => Err(Refusal::NotFound),

@@ -1,13 +1,18 @@
 //! Which steps the model can judge in its present state.
 
 use super::{Model, Refusal};
-use crate::model::step::{Call, Extent, Operation, Reference, Repo, Step};
+use crate::model::step::{Call, Extent, Operation, Reference, Repo, Rule, Step};
 
 impl Model {
     /// Whether the step has a defined and new effect now. Other steps are skipped.
     pub(crate) fn admits(&self, step: Step) -> bool {
         match step {
             Step::EndRecall => self.recalled.is_some(),
+            Step::Call(Call { operation: Operation::Expire(Repo::Prod, Rule::KeepLast), .. })
+                if self.prod.images.iter().any(|image| self.prod.of_unknown_age.contains(image)) =>
+            {
+                false
+            }
             // The model does not know what a recall does to the other steps.
             _ if self.recalled.is_some() => matches!(
                 step,

@@ -9,7 +9,7 @@ impl Repository {
     pub(super) fn change_obstacles(&self, call: Call, obstacles: &mut Obstacles) {
         match call.operation {
             Operation::Push(_, tag, image) => {
-                obstacles.must(Refusal::Immutable, self.moves_immutable(tag, image));
+                self.holding(tag, image).into_iter().for_each(|refusal| obstacles.must(refusal, true));
                 obstacles.may(Refusal::Quota, self.has_quota);
                 obstacles.must(Refusal::Quota, self.has_quota && !self.once_sent.contains(&image));
             }
@@ -21,10 +21,13 @@ impl Repository {
                     Refusal::Protected,
                     deleted.is_some_and(|image| self.protected.contains_key(&image)),
                 );
+                let names_protected =
+                    matches!(reference, Reference::Tag(tag) if self.protected_tags.contains(&tag));
+                obstacles.must(Refusal::Protected, names_protected);
                 let has_pattern = self.is_release_immutable && repo == Repo::Prod;
-                let uses_trash = matches!(call.api, Api::Admin | Api::Console);
+                let is_whole = matches!(call.api, Api::Admin | Api::Console);
                 let has_both_tags = deleted.is_some_and(|image| self.tags_of(image).len() > 1);
-                obstacles.must(Refusal::Immutable, has_pattern && !uses_trash && has_both_tags);
+                obstacles.must(Refusal::Immutable, has_pattern && !is_whole && has_both_tags);
             }
             Operation::Restore(_, image) => {
                 obstacles.must(Refusal::NotFound, !self.trash.contains_key(&image));
@@ -52,11 +55,9 @@ impl Repository {
             Operation::Retag(_, from, to)
                 if call.api == Api::Ecr && self.tags.get(&to) == Some(&self.tags[&from]) => {}
             Operation::Push(_, tag, image) => {
-                // The age that a backfill states is earlier than that of an image in the trash.
-                let is_new = !self.images.contains(&image);
                 self.put(tag, image);
-                if is_new && call.api == Api::OciBackfill {
-                    self.first_pushed.insert(image, image as i32 - 10);
+                if call.api == Api::OciBackfill {
+                    self.date_back(image, image as i32 - 10);
                 }
             }
             Operation::Retag(_, from, to) => self.put(to, self.tags[&from]),
@@ -65,21 +66,25 @@ impl Repository {
                 self.once_signed.insert(image);
             }
             Operation::Delete(_, reference) => match (self.deleted_image(reference, call.api), reference) {
-                (Some(image), _) if matches!(call.api, Api::Admin | Api::Console) => {
-                    self.move_to_trash(image)
-                }
-                (Some(image), _) => self.remove(image),
+                (Some(image), _) => self.move_to_trash(image),
                 (None, reference) => self.tags.retain(|tag, _| Reference::Tag(*tag) != reference),
             },
             Operation::Restore(_, image) => {
                 for tag in self.arrive(image).expect("an image in the trash").tags {
-                    self.tags.entry(tag).or_insert(image);
+                    if self.holding(tag, image).is_empty() {
+                        self.tags.entry(tag).or_insert(image);
+                    }
                 }
             }
             Operation::Protect(_, tag) => {
                 let protection =
                     if call.api == Api::Console { Protection::Endless } else { Protection::ForADay };
-                self.protected.insert(self.tags[&tag], protection);
+                // A protection never gets shorter.
+                let present = self.protected.entry(self.tags[&tag]).or_insert(protection);
+                if protection == Protection::Endless {
+                    *present = protection;
+                }
+                self.protected_tags.insert(tag);
             }
             Operation::Unprotect(_, tag) => {
                 self.protected.remove(&self.tags[&tag]);
@@ -87,25 +92,45 @@ impl Repository {
             Operation::Archive(_, tag) => drop(self.archived.insert(self.tags[&tag])),
             Operation::Activate(_, image) => self.activate(image),
             Operation::Expire(repo, rule) => {
-                self.expiring(repo, rule, recalled).into_iter().for_each(|image| self.move_to_trash(image));
+                for image in self.expiring(repo, rule, recalled) {
+                    if self.is_release_immutable && self.tags.get(&Tag::Release) == Some(&image) {
+                        self.reserved = Some(image);
+                    }
+                    self.move_to_trash(image);
+                }
             }
+            // Root restores it.
+            Operation::DeleteRepository(_) if call.api == Api::Admin => {}
             Operation::DeleteRepository(repo) => {
                 self.images.clone().into_iter().for_each(|image| self.remove(image));
                 self.trash.clear();
+                self.reserved = None;
                 self.is_release_immutable &= repo == Repo::Prod;
             }
             _ => {}
         }
         self.once_released.extend(self.tags.get(&Tag::Release));
+        self.reserved.take_if(|_| self.tags.contains_key(&Tag::Release));
+        self.end_protections_of_tags();
     }
 
     pub(super) fn pass_a_day(&mut self) {
         self.protected.retain(|_, protection| *protection == Protection::Endless);
+        self.end_protections_of_tags();
         self.trash.clear();
         self.old.extend(&self.images);
     }
 
-    /// An image that was archived then counts as the last to arrive, but keeps its age.
+    fn end_protections_of_tags(&mut self) {
+        self.protected_tags.retain(|tag| self.protected.contains_key(&self.tags[tag]));
+    }
+
+    /// The earlier first push wins.
+    pub(super) fn date_back(&mut self, image: Image, time: i32) {
+        self.first_pushed.entry(image).and_modify(|first| *first = time.min(*first));
+    }
+
+    /// An image that was archived then counts as the last pushed, but keeps its age.
     fn activate(&mut self, image: Image) {
         if self.archived.remove(&image) {
             self.images.retain(|other| *other != image);
@@ -118,7 +143,9 @@ impl Repository {
         if !self.images.contains(&image) {
             self.arrive(image);
         }
-        self.activate(image);
+        self.archived.remove(&image);
+        self.images.retain(|other| *other != image);
+        self.images.push(image);
         self.old.remove(&image);
         self.tags.insert(tag, image);
         self.once_sent.insert(image);
@@ -145,6 +172,7 @@ impl Repository {
         } else {
             self.time += 1;
             self.first_pushed.insert(image, self.time);
+            self.of_unknown_age.remove(&image);
         }
         self.images.push(image);
         trashed
@@ -184,7 +212,8 @@ impl Repository {
         let is_due = |at: usize, image: &Image| match rule {
             Rule::KeepForADay => self.old.contains(image),
             Rule::KeepLast => {
-                counted[at + 1..].iter().any(|later| is_good(&later))
+                is_good(&image)
+                    && counted[at + 1..].iter().any(|later| is_good(&later))
                     && counted
                         .iter()
                         .filter(is_good)
@@ -201,10 +230,15 @@ impl Repository {
         due.map(|(_, image)| *image).collect()
     }
 
-    pub(super) fn moves_immutable(&self, tag: Tag, image: Image) -> bool {
-        self.is_release_immutable
-            && tag == Tag::Release
-            && self.tags.get(&tag).is_some_and(|now| *now != image)
+    /// Returns the reasons why the tag cannot name the image.
+    pub(super) fn holding(&self, tag: Tag, image: Image) -> Vec<Refusal> {
+        let now = self.tags.get(&tag).copied();
+        let is_immutable = self.is_release_immutable && tag == Tag::Release;
+        let reasons = [
+            (Refusal::Immutable, is_immutable && now.or(self.reserved).is_some_and(|held| held != image)),
+            (Refusal::Protected, self.protected_tags.contains(&tag) && now != Some(image)),
+        ];
+        reasons.into_iter().filter(|(_, holds)| *holds).map(|(reason, _)| reason).collect()
     }
 
     pub(crate) fn active_tags(&self) -> BTreeMap<Tag, Image> {

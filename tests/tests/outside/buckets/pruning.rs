@@ -16,7 +16,7 @@ use super::{
 
 /// Deletes the repository of an image, and waits until its layer is gone.
 fn delete(node: &Server, image: &Image) {
-    run(node, &["repo", "delete", &image.repository, "--yes"]);
+    run(node, &["repo", "delete", &image.repository, "--permanent", "--yes"]);
     wait_for("the layer to be collected", CLUSTER_TIMEOUT, || {
         run(node, &["gc", "run"]);
         let status = node.root().get(format!("/api/v1/backup/blobs/{}", sha256(&image.layer))).send().status;

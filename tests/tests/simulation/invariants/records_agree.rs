@@ -20,7 +20,12 @@ fn recount(known: &SharedHistory, reader: &StateReader) -> Result<(), String> {
     let unreadable = |error: &dyn std::fmt::Debug| format!("{error:?}");
     let manifests: Vec<_> = known.lock().manifests.iter().copied().collect();
     let mut references: BTreeMap<(u64, Digest), u32> = BTreeMap::new();
+    let mut holds: BTreeMap<Digest, u64> = BTreeMap::new();
     for (repo, digest) in manifests {
+        let trashed = state::image::trashed(reader, &repository(repo), &digest);
+        for blob in trashed.map_err(|error| unreadable(&error))?.into_iter().flat_map(|record| record.blobs) {
+            *holds.entry(blob).or_default() += 1;
+        }
         let record = state::manifest::manifest(reader, &repository(repo), &digest);
         for blob in record.map_err(|error| unreadable(&error))?.iter().flat_map(|record| record.blobs.iter())
         {
@@ -28,7 +33,7 @@ fn recount(known: &SharedHistory, reader: &StateReader) -> Result<(), String> {
         }
     }
     for blob in client::blobs() {
-        let mut links = 0;
+        let mut links = holds.get(&blob).copied().unwrap_or(0);
         for repo in client::repositories() {
             let linked = state::blob::linked_blob(reader, &repository(repo), &blob);
             let counted = references.get(&(repo, blob)).copied().unwrap_or(0);

@@ -154,5 +154,7 @@ pub fn follows_upstream<V: View>(
     let Some(record) = state::tag::tag(view, id, tag)? else { return Ok(true) };
     let is_own = upstream.import.is_some()
         || Source::of_upstream(upstream).owns(&state::image::tag_source(view, id, tag, &record)?);
-    Ok(is_own && !state::image::immutability::is_immutable(view, id, tag)?)
+    Ok(is_own
+        && !state::image::immutability::is_immutable(view, id, tag)?
+        && !state::image::is_protected_tag(view, id, tag)?)
 }

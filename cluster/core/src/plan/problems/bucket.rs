@@ -32,7 +32,12 @@ pub fn bucket_failures<'a>(reports: impl Iterator<Item = (NodeId, &'a NodeReport
 fn fails(bucket: &BucketSummary, facts: &ClusterFacts) -> Option<Problem> {
     let reason =
         bucket_failures(facts.nodes.iter().map(|node| (node.node, &node.report))).into_iter().next()?;
-    let remedy = match facts.nodes.iter().any(|node| node.report.is_bucket_full) {
+    let is_full = facts.nodes.iter().any(|node| node.report.is_bucket_full);
+    let of_trash = (is_full && facts.trash_bytes > 0).then(|| {
+        let (size, command) = (proto::size::format(facts.trash_bytes), super::node::EMPTY_TRASH);
+        format!("The trash has {size}, and `{command}` empties it. ")
+    });
+    let remedy = match is_full {
         true => {
             "Backups keep the blobs of deleted images. They expire after 7 days, but the last good one stays: if that holds the \
              space, delete its object in backups/. This shows how much only backups need:"
@@ -48,7 +53,7 @@ fn fails(bucket: &BucketSummary, facts: &ClusterFacts) -> Option<Problem> {
             "Pulls of blobs that no disk has may fail. Pushes go on until the disks are full. Waiting for the bucket: {}.",
             bucket.waiting
         ),
-        remedy: remedy.to_owned(),
+        remedy: of_trash.unwrap_or_default() + remedy,
         command: "shoal bucket status".to_owned(),
     })
 }

@@ -41,6 +41,10 @@ pub struct ClusterFacts {
     /// Names of the jobs that have waited since the cluster was restored.
     pub paused_by_restore: Vec<String>,
     pub expiring_robots: Vec<ExpiringRobot>,
+    /// Without those of caches, which make room by themselves.
+    pub quotas: Vec<crate::state::usage::QuotaUse>,
+    /// Size of the blobs that only the trash needs. May be 0 unless the cluster [lacks room](Self::lacks_room).
+    pub trash_bytes: u64,
     pub linked_passwords: Vec<LinkedPassword>,
     /// Number of stored secrets whose key no voter has.
     pub unreadable_secrets: usize,

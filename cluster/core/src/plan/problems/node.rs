@@ -8,6 +8,7 @@ use crate::node_report::{CertificateReport, DiskReport};
 use crate::record::{NodeKind, NodeState, REPLICAS};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(super) const EMPTY_TRASH: &str = "shoal gc run --empty-trash";
 /// Used share of a disk, in percent, above which it is a problem.
 const MAX_DISK_PERCENT: u64 = 85;
 /// Maximum time ahead for which a full disk is forecast. The growth of one day says little about later times.
@@ -24,7 +25,7 @@ pub(super) fn node_problems(node: &ObservedNode, facts: &ClusterFacts) -> Vec<Pr
         node_away(node, facts),
         different_metadata(node),
         too_many_open_files(node),
-        disk_filling(node, now_ms),
+        disk_filling(node, now_ms, facts.trash_bytes),
         clock_apart(node, facts),
     ];
     let certificate = node.report.certificate;
@@ -110,7 +111,7 @@ pub(super) fn filling_percent(disk: DiskReport, capacity_bytes: u64, now_ms: u64
     (percent.min(without_cache) > MAX_DISK_PERCENT || is_full_soon).then_some(percent)
 }
 
-fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
+fn disk_filling(node: &ObservedNode, now_ms: u64, trash_bytes: u64) -> Option<Problem> {
     let disk = node.report.disk?;
     let percent = filling_percent(disk, node.capacity_bytes, now_ms)?;
     let is_near = |full_ms: &u64| full_ms.saturating_sub(now_ms) < MAX_FORECAST_MS;
@@ -118,7 +119,12 @@ fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
     let forecast = forecast.map(|full_ms| {
         format!(", and full on {} at the rate of today", format_minute(full_ms - full_ms % (DAY_MS / 24)))
     });
+    let of_trash = format!(
+        "Let another node join (`shoal join-token create`), or free the {} in the trash, which cannot be restored then:",
+        proto::size::format(trash_bytes)
+    );
     let (remedy, command) = match node.kind {
+        NodeKind::Full if trash_bytes > 0 => (of_trash.as_str(), EMPTY_TRASH),
         NodeKind::Full => (
             "Let another node join (`shoal join-token create`), or free the space of deleted images:",
             "shoal gc run --now",

@@ -208,6 +208,11 @@ pub enum ProblemKind {
     ///
     /// Nodes that have joined again have new ids, and no labels. Label them, set the rule again, or remove it.
     PrefetchWithoutNodes,
+    /// A quota on a size or a number is at least 90 % used. Leads see those of their team in `shoal team show` and in the
+    /// web console. Those of caches are not reported.
+    ///
+    /// Delete images or set a lifecycle rule, or raise the quota with `shoal quota set`.
+    QuotaNearlyFull,
     /// A robot token expires within {robot::WARNING_MS}, or has expired that recently. Personal tokens, and tokens
     /// made for at most {robot::SHORT_LIFETIME_MS}, are not reported.
     ///
@@ -247,7 +252,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -287,6 +292,7 @@ impl ProblemKind {
         Self::AbandonedBackup,
         Self::DeletionsDenied,
         Self::PrefetchWithoutNodes,
+        Self::QuotaNearlyFull,
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
@@ -304,6 +310,7 @@ impl ProblemKind {
             Self::AbandonedBackup
             | Self::DeletionsDenied
             | Self::PrefetchWithoutNodes
+            | Self::QuotaNearlyFull
             | Self::RobotExpires
             | Self::PasswordExpires
             | Self::ReplicaWithoutGate
@@ -354,6 +361,7 @@ impl ProblemKind {
             Self::AbandonedBackup => "abandoned-backup",
             Self::DeletionsDenied => "deletions-denied",
             Self::PrefetchWithoutNodes => "prefetch-without-nodes",
+            Self::QuotaNearlyFull => "quota-nearly-full",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",

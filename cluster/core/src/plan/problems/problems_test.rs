@@ -152,6 +152,18 @@ fn a_disk_is_a_problem_when_it_is_nearly_full_or_will_be_within_a_day() {
 }
 
 #[test]
+fn a_full_disk_names_the_size_of_the_trash_and_the_command_that_empties_it() {
+    let problems = find(|facts| {
+        assert!(!facts.lacks_room());
+        facts.nodes[0].report.disk = Some(DiskReport { free_bytes: 0, full_ms: None, usage: None });
+        assert!(facts.lacks_room());
+        facts.trash_bytes = 3 << 20;
+    });
+    assert!(problems[0].remedy.contains("the 3.0 MiB in the trash"), "{problems:?}");
+    assert_eq!(problems[0].command, "shoal gc run --empty-trash");
+}
+
+#[test]
 fn a_disk_is_as_full_as_df_says_but_a_cache_is_no_problem() {
     let disk = |used_bytes, available_bytes, free_bytes| {
         let usage = Some(DiskUsage { used_bytes, available_bytes });

@@ -2,8 +2,6 @@
 //!
 //! An image is counted while it is not archived and has its row in the push order ([`super::rows`]).
 
-use std::collections::BTreeSet;
-
 use proto::digest::Digest;
 use proto::role::Role;
 use proto::settings::Quota;
@@ -105,17 +103,12 @@ pub(crate) fn exceeded_quota<V: View>(view: &V, put: &PutManifest) -> StateResul
     {
         return Ok(Some(Quota::Images));
     }
-    usage::exceeded_quota(view, id, added_bytes(view, put)?)
-}
-
-/// Returns how many bytes a push adds to the repository. Layers that other images of the repository need already are
-/// free.
-fn added_bytes<V: View>(view: &V, put: &PutManifest) -> StateResult<u64, V> {
-    let mut added: u64 = 0;
-    for (digest, size) in put.blobs.iter().collect::<BTreeSet<_>>() {
-        if blob::link(view, &put.repository, digest)?.is_none_or(|link| link.references == 0) {
-            added = added.saturating_add(*size);
+    let mut growth = usage::Growth::default();
+    // Layers that other images of the repository need already are free.
+    for (digest, size) in &put.blobs {
+        if blob::link(view, id, digest)?.is_none_or(|link| link.references == 0) {
+            growth.layers.insert(*digest, *size);
         }
     }
-    Ok(added)
+    usage::exceeded_quota(view, id, &growth)
 }

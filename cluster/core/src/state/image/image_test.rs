@@ -69,7 +69,7 @@ pub(in crate::state) fn old_view(level: u32) -> MemoryView {
     view
 }
 
-pub(super) fn create(view: &mut MemoryView, name: &str) {
+pub(in crate::state) fn create(view: &mut MemoryView, name: &str) {
     let (settings, documents) = (RepositorySettings::default(), BTreeMap::new());
     let create = CreateRepository { repository: id(name), settings, documents };
     let response = at(view, 0, Command::Repository(Box::new(RepositoryCommand::Create(create))));

@@ -61,7 +61,12 @@ pub(in crate::state) fn store<V: ViewMut>(
         manifest.origin = origin.or(manifest.origin);
         replace_manifest(view, &id, &digest, &before, &manifest);
         state.is_undated = pushed_ms.is_none();
-        state.last_pull_ms = state.last_pull_ms.max(last_pull_ms.map(|pull_ms| pull_ms.min(context.now_ms)));
+        if last_pull_ms == Some(u64::MAX) && context.entry_level >= format_level::NEXT {
+            state.pulls_known_ms = Some(context.now_ms);
+        } else {
+            state.last_pull_ms =
+                state.last_pull_ms.max(last_pull_ms.map(|pull_ms| pull_ms.min(context.now_ms)));
+        }
         put_state(view, context, &id, &digest, &manifest, state);
     }
     Ok(response)

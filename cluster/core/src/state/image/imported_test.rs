@@ -5,13 +5,12 @@ use proto::name::Tag;
 use proto::settings::DocumentId;
 
 use super::super::images;
-use super::super::tests::{at, digest, id, manifest, old_view, push, untag, view};
+use super::super::tests::{at, digest, id, manifest, push, untag, view};
 use super::*;
 use crate::command::Command;
 use crate::command::RepositoryCommand;
 use crate::command::image::ImageCommand;
 use crate::command::repository::{DocumentCondition, PutRegistryDocument};
-use crate::plan::lifecycle::read_images;
 use crate::record::ManifestOrigin;
 use crate::state::tag;
 use crate::view::MemoryView;
@@ -63,7 +62,8 @@ fn images_are_ordered_by_their_times_in_the_source() {
     let listed = images(&view, &id("a"), None, 10).unwrap().items;
     let order: Vec<Digest> = listed.iter().map(|image| image.digest).collect();
     assert_eq!(order, ["v9", "v10", "future"].map(digest));
-    assert_eq!(listed[0].image.state.last_pull_ms, Some(NOW_MS));
+    let state = &listed[0].image.state;
+    assert_eq!((state.last_pull_ms, state.pulls_known_ms), (None, Some(NOW_MS)));
 }
 
 #[test]
@@ -100,13 +100,4 @@ fn a_removed_import_stores_nothing() {
     at(&mut view, NOW_MS, Command::Repository(Box::new(remove)));
     assert_eq!(import(&mut view, "m", &["v1"], None), Response::ImageRefused(ImageRefusal::NotFound));
     assert_eq!(target(&view, "v1"), None);
-}
-
-#[test]
-fn lifecycle_rules_know_an_import_also_in_old_records() {
-    for view in [old_view(format_level::IMPORTS), view()] {
-        let mut view = with_import(view);
-        import(&mut view, "m", &["v1"], Some(10));
-        assert!(read_images(&view, &id("a")).unwrap()[0].counting.is_imported);
-    }
 }

@@ -3,6 +3,7 @@
 //! Apply decides every removal by this table, and planners and previews ask it too. No other code has exceptions of its
 //! own. `docs/reference/keeping.md` is generated from the table, and from the comments of [`KeepReason`] and [`Cause`].
 
+use crate::state::cluster::cluster;
 use derive_more::Display;
 use proto::digest::Digest;
 use proto::image_manifests::is_own_tag;
@@ -13,6 +14,7 @@ use super::immutability::Immutability;
 use super::last_use::last_pull_ms;
 use super::lease::is_leased;
 use super::lookup::{Image, MAX_READS, image};
+use super::pinned_tag::is_protected_tag;
 use super::protection::is_protected;
 use super::relations::{holding_indexes, is_attached_elsewhere, subjects};
 use super::source::tag_source;
@@ -30,14 +32,14 @@ use crate::view::View;
 pub enum KeepReason {
     /// It is protected.
     ///
-    /// `shoal image protect` protects an image and its platforms.
+    /// `shoal image protect` protects an image and its platforms. The tag that it names neither moves nor goes.
     #[display("it is protected")]
     Protected,
     /// It is attached to a protected image.
     ///
-    /// A gate may need this signature. This holds only against a deletion that bypasses the trash, so
+    /// A gate may need this signature. This holds only against deletions by the OCI API and by ECR's API, so
     /// `shoal image delete` still withdraws a signature. It does not hold for what the cluster has made itself.
-    #[display("it is attached to the protected image {_0}: use `shoal image delete`, which has a trash")]
+    #[display("it is attached to the protected image {_0}: use `shoal image delete`")]
     AttachedToProtected(Digest),
     /// It belongs to an image in another repository.
     ///
@@ -63,7 +65,8 @@ pub enum KeepReason {
     SentByOther,
     /// It has an immutable tag.
     ///
-    /// As in Amazon ECR, the setting of one repository does not stop lifecycle rules. A pattern does.
+    /// As in Amazon ECR, the setting of one repository does not stop lifecycle rules. A pattern does. The name
+    /// of a tag that a rule has deleted stays reserved for its image.
     #[display("its tag {_0} is immutable")]
     ImmutableTag(Tag),
     /// A pattern makes one of its tags immutable.
@@ -74,7 +77,7 @@ pub enum KeepReason {
     ImmutableByPattern(Tag),
     /// It has several tags, and a pattern makes one of them immutable.
     ///
-    /// This holds only against a deletion that bypasses the trash. Clients such as skopeo delete the whole image when they
+    /// This holds only against deletions by the OCI API and by ECR's API. Clients such as skopeo delete the whole image when they
     /// are asked to delete one of its tags.
     #[display("its tag {_0} is immutable, and it has other tags too: delete the tags one by one, by name")]
     ImmutableAmongOthers(Tag),
@@ -90,12 +93,13 @@ pub enum KeepReason {
     /// Patches of older versions can be younger than the highest version. The mirror would not fetch it again.
     #[display("a mirror keeps its tag {_0} as one of the highest versions")]
     Mirrored(Tag),
-    /// It was pulled recently.
+    /// It is in use.
     ///
-    /// This holds only against a lifecycle rule that goes by pulls, for the days of that rule. A replica compares the
-    /// days of the rule with its own pulls.
-    #[display("it was pulled within the days of the rule")]
-    Pulled,
+    /// It was pulled in the last 7 days, or in the days of the rule if these are fewer. The quota `in-use-days` changes the 7.
+    /// The restore of a cluster counts as a pull, because it may have lost some.
+    /// A replica looks at its own pulls, and also keeps an image for all days of a rule that goes by pulls.
+    #[display("it is in use: it was pulled recently")]
+    InUse,
     /// A push or a copy has leased it.
     ///
     /// A copy from a cache leases its image while it runs. A client that checks a digest before a push leases it for
@@ -120,7 +124,7 @@ impl KeepReason {
         use Cause::{Eviction, Replication, Rule, Upstream, User};
         use KeepReason::{
             AttachedElsewhere, AttachedToProtected, ImmutableAmongOthers, ImmutableByPattern, ImmutableTag,
-            InIndex, Leased, Mirrored, OnlyCopy, Prefetched, Protected, Pulled, SentByOther, TaggedByOther,
+            InIndex, InUse, Leased, Mirrored, OnlyCopy, Prefetched, Protected, SentByOther, TaggedByOther,
             TooLarge,
         };
         match (self, cause) {
@@ -157,8 +161,8 @@ impl KeepReason {
             (Mirrored(_), Rule(_)) => true,
             (Mirrored(_), User | Replication { .. } | Upstream(_) | Eviction) => false,
 
-            (Pulled, Rule(_) | Replication { .. }) => true,
-            (Pulled, User | Upstream(_) | Eviction) => false,
+            (InUse, Rule(_) | Replication { .. }) => true,
+            (InUse, User | Upstream(_) | Eviction) => false,
 
             (Leased, Rule(_) | Replication { .. } | Upstream(_) | Eviction) => true,
             (Leased, User) => false,
@@ -188,8 +192,8 @@ impl Threat<'_> {
         }
     }
 
-    /// Whether a user deletes an image for good, at a level that has reasons against that.
-    fn bypasses_trash(&self) -> bool {
+    /// Whether an OCI or ECR client deletes a single manifest, at a level that has reasons against that.
+    fn is_by_client(&self) -> bool {
         self.level >= format_level::KEPT_RELEASES
             && *self.cause == Cause::User
             && matches!(self.removal, Removal::Delete | Removal::TagOrImage(_))
@@ -238,6 +242,18 @@ pub(super) fn part_reasons<V: View>(
     Ok(threat.holding(of_manifest(view, threat, digest, part)?))
 }
 
+/// Returns the reasons for which a platform or an attachment would stay after all its indexes have gone.
+pub fn reasons_beside_indexes<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    digest: &Digest,
+) -> StateResult<Vec<KeepReason>, V> {
+    let Some(part) = image(view, threat.repository, digest)? else { return Ok(Vec::new()) };
+    let mut reasons = part_reasons(view, threat, digest, &part)?;
+    reasons.retain(|reason| !matches!(reason, KeepReason::InIndex(_)));
+    Ok(reasons)
+}
+
 /// Returns the reasons for which a tag of an image stays. The other reasons keep only the image.
 pub fn tag_reasons<V: View>(
     view: &V,
@@ -252,6 +268,7 @@ pub fn tag_reasons<V: View>(
         reasons.retain(|reason| !matches!(reason, KeepReason::TaggedByOther(_)));
     }
     reasons.extend(of_pulls(view, threat, &found)?);
+    reasons.extend(is_protected_tag(view, threat.repository, name)?.then_some(KeepReason::Protected));
     Ok(threat.holding(reasons))
 }
 
@@ -263,7 +280,7 @@ fn of_manifest<V: View>(
 ) -> StateResult<Vec<KeepReason>, V> {
     let (id, now_ms, mut reasons) = (threat.repository, log_time(view)?, Vec::new());
     reasons.extend(is_protected(view, now_ms, id, digest)?.then_some(KeepReason::Protected));
-    if threat.bypasses_trash() && found.source() != Source::Cluster {
+    if threat.is_by_client() && found.source() != Source::Cluster {
         for subject in subjects(view, id, digest, &found.manifest)?.0 {
             let is_kept = is_protected(view, now_ms, id, &subject)?;
             reasons.extend(is_kept.then_some(KeepReason::AttachedToProtected(subject)));
@@ -312,7 +329,7 @@ fn of_immutability<V: View>(
     own_tags: &[&Tag],
 ) -> StateResult<Option<KeepReason>, V> {
     let may_hold = match threat.cause {
-        Cause::User => threat.bypasses_trash() && own_tags.len() > 1,
+        Cause::User => threat.is_by_client() && own_tags.len() > 1,
         Cause::Rule(_) => threat.level >= format_level::KEPT_RELEASES,
         Cause::Replication { .. } | Cause::Upstream(_) | Cause::Eviction => true,
     };
@@ -356,10 +373,15 @@ fn of_source(threat: Threat<'_>, found: &Image) -> Option<KeepReason> {
 }
 
 fn of_pulls<V: View>(view: &V, threat: Threat<'_>, found: &Image) -> StateResult<Option<KeepReason>, V> {
-    let Some(limit_ms) = threat.cause.expiry().and_then(|expiry| expiry.unpulled_since_ms) else {
+    let expiry = threat.cause.at_level(threat.level).expiry().unwrap_or_default();
+    let Some(limit_ms) = expiry.unpulled_since_ms.into_iter().chain(expiry.in_use_since_ms).min() else {
         return Ok(None);
     };
-    Ok((last_pull_ms(view, threat.repository, found)? > Some(limit_ms)).then_some(KeepReason::Pulled))
+    // A restored cluster does not know the pulls since its backup.
+    let restored_ms =
+        cluster(view)?.map(|record| record.restored_ms).filter(|_| expiry.in_use_since_ms.is_some());
+    let pulled_ms = last_pull_ms(view, threat.repository, found)?;
+    Ok((pulled_ms > Some(limit_ms) || restored_ms > expiry.in_use_since_ms).then_some(KeepReason::InUse))
 }
 
 /// Returns why the image stays for the sake of a manifest that would go with it, such as a signature made here.

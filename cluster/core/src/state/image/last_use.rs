@@ -15,17 +15,11 @@ use crate::view::{View, ViewMut};
 /// Returns when the image was last pushed, restored or pulled. The pull of a platform counts for each index that
 /// contains it, also through other indexes. At most 10,000 of these manifests are read.
 pub fn last_use_ms<V: View>(view: &V, id: &RepositoryId, used: &Image) -> StateResult<u64, V> {
-    let ImageState { pushed_again_ms, activated_ms, .. } = used.state;
-    let last_ms = last_pull_ms(view, id, used)?.max(pushed_again_ms).max(activated_ms);
-    Ok(last_ms.unwrap_or(0).max(used.manifest.pushed_ms))
+    Ok(last_pull_ms(view, id, used)?.unwrap_or(0).max(used.last_arrival_ms()))
 }
 
 /// Like [`last_use_ms`], for pulls only.
-pub(super) fn last_pull_ms<V: View>(
-    view: &V,
-    id: &RepositoryId,
-    used: &Image,
-) -> StateResult<Option<u64>, V> {
+pub fn last_pull_ms<V: View>(view: &V, id: &RepositoryId, used: &Image) -> StateResult<Option<u64>, V> {
     let mut last_ms = used.state.last_pull_ms;
     let (mut unread, mut seen) = (used.manifest.children.clone(), BTreeSet::new());
     while seen.len() < MAX_READS

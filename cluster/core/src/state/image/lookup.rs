@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use proto::admin::images::UNKNOWN_AGE_MS;
 use proto::digest::Digest;
 
 use super::super::records::{ApplyContext, StateResult, read, write};
@@ -25,19 +24,6 @@ pub fn image<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResu
     };
     let state = state(view, id, digest)?;
     Ok(Some(Image { manifest, state }))
-}
-
-/// Returns the record from which a copy is made: with late layers, and with [`UNKNOWN_AGE_MS`] if the image has no date.
-pub fn manifest_to_copy<V: View>(
-    view: &V,
-    id: &RepositoryId,
-    digest: &Digest,
-) -> StateResult<Option<ManifestRecord>, V> {
-    let Some(mut record) = manifest::manifest_with_late_layers(view, id, digest)? else { return Ok(None) };
-    if image(view, id, digest)?.is_some_and(|image| image.state.is_undated) {
-        record.first_pushed_ms = Some(UNKNOWN_AGE_MS);
-    }
-    Ok(Some(record))
 }
 
 /// Returns whether the image exists, but is archived and cannot be pulled. Reads a single row.

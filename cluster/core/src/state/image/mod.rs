@@ -8,6 +8,7 @@
 mod arrival;
 mod complete;
 mod count;
+mod dates;
 pub(super) mod delete;
 pub mod immutability;
 pub(super) mod imported;
@@ -18,6 +19,7 @@ pub(super) mod lease;
 mod list;
 mod lookup;
 pub mod order;
+pub(super) mod pinned_tag;
 pub(super) mod protection;
 pub(super) mod put;
 pub(super) mod relations;
@@ -49,14 +51,15 @@ pub use complete::{
     can_be_pulled, complete_despite_records, has_arrived, lacks_platform, missing_layers, parsed,
 };
 pub use count::whole_images;
-pub use keeping::{KeepReason, Threat, keep_reasons, tag_reasons};
-pub use last_use::last_use_ms;
+pub use keeping::{KeepReason, Threat, keep_reasons, reasons_beside_indexes, tag_reasons};
+pub use last_use::{last_pull_ms, last_use_ms};
 pub use lease::{MAX_LEASE_MS, PUSH_HOLDER, lease_end_ms};
 pub use list::{
     ImageCursor, ImageEntry, ImagePage, ListedImage, NameCursor, NamePage, UpstreamImage, images, names,
     newest_cursors, newest_images, upstream_images,
 };
-pub use lookup::{Image, image, is_active, is_archived, manifest_to_copy, size};
+pub use lookup::{Image, image, is_active, is_archived, size};
+pub use pinned_tag::{TagObstacle, is_protected_tag, kind_obstacle, pin_obstacle, reserved_for};
 pub use protection::has_protected;
 pub use relations::{
     ParentIndexes, Relations, attached_tags, is_list, is_merged, is_typed, relations, relations_of, role,
@@ -69,10 +72,10 @@ pub use rows::manifests_containing;
 pub use scan::{frequency, scan, scan_rules, scans, scans_where};
 pub use search::{ImageSearch, ReferencePattern, search};
 pub use source::{CACHE_AUTHOR, OWN_AUTHOR, REPLICATION_AUTHOR, tag_source, tag_sources};
-pub use trash::{trash, trashed, trashed_content};
+pub use trash::{trash, trash_end_ms, trashed, trashed_content};
 pub use trash_relations::{
-    deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_index_of, trashed_manifest,
-    trashed_owner, trashed_whole,
+    deletable_trash, is_blob_in_trash, is_trashed_detail, needed_by_other_trash, trashed_index_of,
+    trashed_manifest, trashed_owner, trashed_whole,
 };
 pub use whole::{
     Extent, PulledImages, Whole, blobs_below, has_blob_on, manifests_above, owners, pulled_images, whole,

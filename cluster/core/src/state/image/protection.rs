@@ -1,18 +1,22 @@
 //! Protects images and repositories from deletion, until a given time or until the protection is removed.
 //!
-//! A protected image cannot be archived either, and its repository cannot be deleted. Its tags can still be moved. The
-//! protection of a repository does not extend to its images.
+//! A protected image cannot be archived either, and its repository cannot be deleted. Its tags can still be moved, except
+//! those that a protection has [named](super::pinned_tag). The protection of a repository does not extend to its images.
 
 use proto::digest::Digest;
+use proto::name::Tag;
 
 use super::super::page::has_match;
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::repository::repository;
 use super::lookup::{MAX_READS, image, put_state};
+use super::pinned_tag;
 use super::rows::manifests_containing;
 use crate::command::{ImageRefusal, Response};
+use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageRecord, ImageState, RepositoryRecord};
+use crate::state::tag;
 use crate::view::{View, ViewMut};
 
 /// Sets the protection of an image, or of the repository itself if `digest` is `None`.
@@ -20,7 +24,7 @@ pub(in crate::state) fn set<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     id: &RepositoryId,
-    digest: Option<&Digest>,
+    (digest, name): (Option<&Digest>, Option<&Tag>),
     protected_until_ms: Option<u64>,
 ) -> StateResult<Response, V> {
     let Some(record) = repository(view, id)? else {
@@ -33,6 +37,19 @@ pub(in crate::state) fn set<V: ViewMut>(
     let Some(image) = image(view, id, digest)? else {
         return Ok(Response::ImageRefused(ImageRefusal::NotFound));
     };
+    let name = name.filter(|_| context.entry_level >= format_level::NEXT && protected_until_ms.is_some());
+    if let Some(name) = name
+        && tag::tag(view, id, name)?.is_none_or(|record| record.digest != *digest)
+    {
+        return Ok(Response::ImageRefused(ImageRefusal::TagDoesNotMatchDigest));
+    }
+    // A new protection does not cover the tags that an earlier one has named.
+    if image.state.protected_until_ms <= Some(context.now_ms) || protected_until_ms.is_none() {
+        tag::tags_of_manifest(view, id, digest)?
+            .iter()
+            .try_for_each(|name| pinned_tag::delete(view, id, name))?;
+    }
+    name.into_iter().for_each(|name| pinned_tag::put(view, id, name, *digest));
     put_state(view, context, id, digest, &image.manifest, ImageState { protected_until_ms, ..image.state });
     Ok(Response::ImageChanged)
 }

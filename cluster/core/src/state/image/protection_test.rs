@@ -10,7 +10,7 @@ use crate::state::apply;
 const UNTIL_MS: u64 = 100;
 
 fn protect(content: Option<&str>, until_ms: Option<u64>) -> Command {
-    ImageCommand::Protect { repository: id("a"), digest: content.map(digest), until_ms }.into()
+    ImageCommand::Protect { repository: id("a"), digest: content.map(digest), until_ms, tag: None }.into()
 }
 
 #[test]

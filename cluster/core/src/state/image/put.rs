@@ -13,14 +13,15 @@ use super::super::{blob, link, repository, tag, usage};
 use super::arrival::{Arriving, gaps};
 use super::immutability::is_immutable;
 use super::lookup::{MAX_READS, image, put_state, state};
+use super::pinned_tag::{self, TagObstacle};
 use super::source::Sender;
 use super::tag_quota::{self, TagCheck};
-use super::{count, last_use, rows, scan, trash};
+use super::{count, dates, last_use, rows, scan, trash};
 use crate::command::image::{Provenance, PushRules, PutImage};
 use crate::command::{ImageRefusal, PutManifest, RepositoryRefusal, Response};
 use crate::format_level;
-use crate::key;
-use crate::record::{ImageState, ManifestRecord, ReferrerRecord, Source, StorageClass};
+use crate::key::{self, RepositoryId};
+use crate::record::{ImageState, ManifestRecord, ReferrerRecord, Source, StorageClass, TrashRecord};
 use crate::view::{View, ViewMut};
 
 pub(in crate::state) fn push<V: ViewMut>(
@@ -46,9 +47,14 @@ pub(in crate::state) fn push<V: ViewMut>(
     if let Some(trashed) = sender.trashed.as_ref().filter(|_| provenance.is_some()) {
         provenance = trashed.source.clone().map(Provenance::from);
     }
+    // A cache also stores an image again when no client pulls it.
+    let is_dated = context.entry_level >= format_level::NEXT && rules != PushRules::Upstream;
+    let before = if is_dated { image(view, &id, &digest)?.map(|stored| stored.pushes()) } else { None };
+    let copied = provenance.as_ref().and_then(|provenance| provenance.copied).filter(|_| is_dated);
     let response = put_manifest(view, context, put, &sender, provenance)?;
     if let Response::ManifestStored { created, .. } = response {
         sender.mark_image(view, context, &id, &digest, created)?;
+        dates::merge(view, context, (&id, &digest), before, copied)?;
     }
     Ok(response)
 }
@@ -109,6 +115,16 @@ pub(super) fn put_manifest<V: ViewMut>(
     if let Some(refusal) = check_push(view, &put, stored.is_some(), replaces_list)? {
         return Ok(refusal);
     }
+    // Caches and imports follow their sources.
+    if context.entry_level >= format_level::NEXT && sender.rules != PushRules::Upstream {
+        for name in put.tags.iter().filter(|name| is_own_tag(name, &put.digest)) {
+            if let Some(obstacle) =
+                pinned_tag::kind_obstacle(view, &put.repository, name, put.artifact_type.as_deref())?
+            {
+                return Ok(tag_kept(name, &obstacle));
+            }
+        }
+    }
     if repository::repository(view, &put.repository)?.is_none() {
         return Ok(Response::RepositoryRefused(RepositoryRefusal::NotFound));
     }
@@ -130,16 +146,20 @@ pub(super) fn put_manifest<V: ViewMut>(
         }
     }
     usage::count_links(view, &put.repository)?;
+    if context.entry_level >= format_level::NEXT {
+        usage::count_shared(view)?;
+    }
     let created = stored.is_none();
     let record = match stored {
         Some(record) => {
             note_sender(view, context, &put, sender.source.as_ref())?;
             add_new_blobs(view, &put, record)?
         }
-        None => store(view, context, &put, provenance)?,
+        None => store(view, context, &put, provenance, sender.trashed.as_ref())?,
     };
     for name in &put.tags {
         let tag = sender.tag_record(context, name, put.digest, &record);
+        pinned_tag::before_push(view, &put.repository, name, &put.digest)?;
         if let Some(former) = tag::point(view, &put.repository, name, &tag)? {
             last_use::record_lost_tag(view, context, &put.repository, &former)?;
         }
@@ -202,7 +222,16 @@ fn check_push<V: View>(
     if !wrong_size.is_empty() {
         return Ok(Some(Response::SizeMismatch(wrong_size.into_iter().collect())));
     }
+    for name in &put.tags {
+        if let Some(obstacle) = pinned_tag::pin_obstacle(view, id, name, &put.digest)? {
+            return Ok(Some(tag_kept(name, &obstacle)));
+        }
+    }
     Ok(immutable_tag(view, put, replaces_list)?.map(|tag| Response::TagImmutable { tag }))
+}
+
+fn tag_kept(name: &Tag, obstacle: &TagObstacle) -> Response {
+    Response::ImageRefused(ImageRefusal::TagKept { tag: name.clone(), reason: obstacle.to_string() })
 }
 
 /// Returns the first tag that points to another manifest and may not be moved.
@@ -233,19 +262,27 @@ fn note_sender<V: ViewMut>(
     Ok(())
 }
 
-/// Writes a manifest that the repository does not have yet.
+/// Writes a manifest that the repository does not have yet. One that is `restored` keeps its pusher and its time.
 fn store<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     put: &PutManifest,
     provenance: Option<Provenance>,
+    restored: Option<&TrashRecord>,
 ) -> StateResult<ManifestRecord, V> {
     let id = &put.repository;
     let mut first_pushed_ms = None;
     if let Some(provenance) = &provenance {
         let in_trash = trash::trashed(view, id, &put.digest)?.and_then(|trashed| trashed.first_pushed_ms);
-        first_pushed_ms = provenance.first_pushed_ms.into_iter().chain(in_trash).min();
+        // Only a restore leaves a date unknown.
+        let is_kept = restored.is_some() || context.entry_level < format_level::NEXT;
+        let in_trash = in_trash.filter(|first_ms| is_kept || *first_ms != proto::copied::UNKNOWN_AGE_MS);
+        first_pushed_ms =
+            provenance.copied.map(|copied| copied.first_push_ms).into_iter().chain(in_trash).min();
     }
+    let pushed_ms = restored.and_then(|trashed| trashed.pushed_ms).unwrap_or(context.now_ms);
+    let origin =
+        restored.filter(|trashed| trashed.pushed_ms.is_some()).map_or(&put.origin, |trashed| &trashed.origin);
     let blobs: BTreeSet<Digest> = put.blobs.iter().map(|(digest, _)| *digest).collect();
     // Nodes of older releases ignore newer fields of the command, and all nodes must write the same record.
     let level = context.cluster_level;
@@ -253,32 +290,44 @@ fn store<V: ViewMut>(
     let record = ManifestRecord {
         media_type: put.media_type.clone(),
         size: put.content.len() as u64,
-        pushed_ms: context.now_ms,
+        pushed_ms,
         blobs: blobs.into_iter().collect(),
         children: put.children.clone(),
         foreign_layers: if has_foreign_layers { put.foreign_layers.clone() } else { Vec::new() },
         subject: put.subject,
         artifact_type: put.artifact_type.clone(),
-        origin: put.origin.clone().filter(|_| level >= format_level::MANIFEST_ORIGINS),
+        origin: origin.clone().filter(|_| level >= format_level::MANIFEST_ORIGINS),
         source: provenance.map(|provenance| provenance.source),
-        first_pushed_ms: first_pushed_ms.filter(|first_ms| *first_ms < context.now_ms),
+        first_pushed_ms: first_pushed_ms.filter(|first_ms| *first_ms < pushed_ms),
         route: None,
     };
-    for digest in &record.blobs {
-        link::reference(view, id, digest)?;
-    }
-    if let Some(subject) = &put.subject {
-        let referrer = ReferrerRecord {
-            media_type: record.media_type.clone(),
-            size: record.size,
-            artifact_type: put.artifact_type.clone(),
-            annotations: put.annotations.clone(),
-        };
-        write(view, key::referrer(id, subject, &put.digest), &referrer);
-    }
-    write(view, key::manifest(id, &put.digest), &record);
-    view.put(key::manifest_content(id, &put.digest), put.content.clone());
+    let referrer = put.subject.map(|_| ReferrerRecord {
+        media_type: record.media_type.clone(),
+        size: record.size,
+        artifact_type: put.artifact_type.clone(),
+        annotations: put.annotations.clone(),
+    });
+    write_manifest(view, (id, &put.digest), &record, put.content.clone(), referrer)?;
     Ok(record)
+}
+
+/// The repository must link the manifest's blobs. Call [`write_rows`] afterwards.
+pub(in crate::state) fn write_manifest<V: ViewMut>(
+    view: &mut V,
+    (id, digest): (&RepositoryId, &Digest),
+    record: &ManifestRecord,
+    content: Vec<u8>,
+    referrer: Option<ReferrerRecord>,
+) -> StateResult<(), V> {
+    for blob in &record.blobs {
+        link::reference(view, id, blob)?;
+    }
+    if let Some((subject, referrer)) = record.subject.zip(referrer) {
+        write(view, key::referrer(id, &subject, digest), &referrer);
+    }
+    write(view, key::manifest(id, digest), record);
+    view.put(key::manifest_content(id, digest), content);
+    Ok(())
 }
 
 /// Updates the record of a manifest that is pushed again, since foreign layers may have been uploaded in the meantime.
@@ -310,13 +359,24 @@ fn update_rows<V: ViewMut>(
     tag_bound: Option<u64>,
 ) -> StateResult<(), V> {
     let (id, digest) = (&put.repository, &put.digest);
+    let mut state = ImageState { tag_bound, ..state(view, id, digest)? };
+    if state.class == StorageClass::Archived {
+        state.class = StorageClass::Active;
+        state.activated_ms = Some(context.now_ms);
+    }
+    write_rows(view, context, (id, digest), record, state)
+}
+
+/// Writes the state of a stored manifest, and the rows that follow from it.
+pub(in crate::state) fn write_rows<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    (id, digest): (&RepositoryId, &Digest),
+    record: &ManifestRecord,
+    state: ImageState,
+) -> StateResult<(), V> {
     count::change_and_count(view, id, digest, record, |view| {
         rows::write(view, id, digest, record);
-        let mut state = ImageState { tag_bound, ..state(view, id, digest)? };
-        if state.class == StorageClass::Archived {
-            state.class = StorageClass::Active;
-            state.activated_ms = Some(context.now_ms);
-        }
         put_state(view, context, id, digest, record, state);
         // The image exists again, so the trash need not keep it.
         trash::remove(view, id, digest)?;

@@ -10,7 +10,7 @@ use super::last_use::last_use_ms;
 use super::lookup::{Image, image, is_archived};
 use super::relations::subjects;
 use super::whole::{Extent, whole};
-use super::{delete, storage_class, trash};
+use super::{delete, pinned_tag, storage_class, trash};
 use crate::command::removal::{MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage};
 use crate::command::{ImageRefusal, Response};
 use crate::format_level;
@@ -73,7 +73,7 @@ impl RemoveImage {
         match &self.removal {
             Removal::Tags(tags) => self.judge_tags(view, level, tags, expected),
             Removal::TagOrImage(name) => match tag::tag(view, id, name)?.map(|record| record.digest) {
-                None => Ok(Err(ImageRefusal::NotFound)),
+                None => self.judge_tags(view, level, slice::from_ref(name), expected),
                 Some(digest) if expected.is_some_and(|expected| expected != digest) => {
                     Ok(Err(ImageRefusal::TagDoesNotMatchDigest))
                 }
@@ -99,11 +99,14 @@ impl RemoveImage {
         Ok(reason.map_or(Ok(Target::Image(digest)), |reason| Err(self.refusal(reason))))
     }
 
-    /// Refuses only if no tag can go.
+    /// Refuses only if no tag can go. A user also deletes a name that is only reserved.
     fn judge_tags<V: View>(&self, view: &V, level: u32, tags: &[Tag], expected: Option<Digest>) -> Judged<V> {
         let (id, mut removed, mut refusal) = (&self.repository, Vec::new(), ImageRefusal::NotFound);
         for name in tags {
-            let named = tag::tag(view, id, name)?.map(|record| record.digest);
+            let mut named = tag::tag(view, id, name)?.map(|record| record.digest);
+            if named.is_none() && self.cause == Cause::User {
+                named = pinned_tag::reserved_for(view, id, name)?;
+            }
             let Some(digest) = named.filter(|_| expected.is_none() || named == expected) else { continue };
             match tag_reasons(view, self.threat_at(level), &digest, name)?.pop() {
                 Some(reason) => refusal = self.refusal(reason),
@@ -167,6 +170,7 @@ pub(in crate::state) fn apply<V: ViewMut>(
         Err(refusal) => return Ok(Response::ImageRefused(refusal)),
         Ok(Target::Tags(tags)) => {
             for (digest, name) in tags {
+                pinned_tag::before_removal(view, context, &command.repository, &name, &command.cause)?;
                 delete::delete_tag(view, context, &command.repository, &name, None)?;
                 removed.push((digest, Some(name)));
             }
@@ -204,13 +208,19 @@ fn remove<V: ViewMut>(
         storage_class::change(view, context, id, digest, &found, StorageClass::Archived)?;
         return Ok(names);
     }
+    tags.iter().try_for_each(|name| pinned_tag::before_removal(view, context, id, name, &command.cause))?;
+    let is_next = context.entry_level >= format_level::NEXT;
+    // The signature of an image that has gone was not withdrawn, so it returns with that image.
+    let is_left_over = is_next && subjects(view, id, digest, &found.manifest)?.0.is_empty();
     let mut trashed = None;
-    if command.removal == Removal::Trash {
+    if command.removal == Removal::Trash || (is_next && command.cause != Cause::Eviction) {
         trashed = trash::trash_record(view, context, id, digest, &found, tags)?;
     }
     delete::delete_with_roles(view, context, id, digest, &found.manifest)?;
     if let Some((mut record, content)) = trashed {
-        if command.image.as_ref().is_none_or(|image| image.digest != *digest) {
+        let is_named = command.image.as_ref().is_some_and(|image| image.digest == *digest)
+            || matches!(command.removal, Removal::TagOrImage(_));
+        if is_left_over || !is_named {
             record.removed_with = trash::named_subjects(digest, &record);
         }
         trash::put(view, id, digest, (record, content))?;

@@ -9,10 +9,14 @@ use crate::command::node::{DiskState, NodeCommand, NodeInfo, UpdateNode};
 use crate::command::retired::RetiredCommand;
 use crate::command::{Author, Command, PutManifest};
 use crate::format_level::{KEEPING, KEPT_RELEASES, NEXT, RECALLS, SEPARATE_ATTACHMENTS, SupportedLevels};
+use crate::key;
+use crate::record::ClusterRecord;
 use crate::record::{Expiry, Source};
 use crate::state::image::{Arriving, CACHE_AUTHOR};
 use crate::state::node;
+use crate::state::records::write;
 use crate::view::MemoryView;
+use proto::copied::Copied;
 use proto::immutable_tags::ImmutableTags;
 use proto::role::Role;
 
@@ -122,7 +126,8 @@ fn the_trash_keeps_sources_and_the_age_and_an_age_is_never_in_the_future() {
     let mut view = view();
     let replica = Source::Replica(Some(id("a").registry));
     for (content, first_pushed_ms) in [("old", 2), ("future", 99)] {
-        let provenance = Provenance { first_pushed_ms: Some(first_pushed_ms), ..replica.clone().into() };
+        let provenance =
+            Provenance { copied: Some(Copied::pushed_again(first_pushed_ms)), ..replica.clone().into() };
         let (manifest, provenance) = (manifest("a", content, &[], &[content]), Some(provenance));
         at(&mut view, 5, ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance }).into());
     }
@@ -249,7 +254,8 @@ fn the_signature_of_a_protected_image_goes_only_to_the_trash() {
         let (mut view, release) = (old_view(level), Some(digest("release")));
         push(&mut view, 1, manifest("a", "release", &[], &["v1"]));
         push(&mut view, 2, PutManifest { subject: release, ..manifest("a", "sig", &[], &["sig"]) });
-        let protect = ImageCommand::Protect { repository: id("a"), digest: release, until_ms: Some(100) };
+        let protect =
+            ImageCommand::Protect { repository: id("a"), digest: release, until_ms: Some(100), tag: None };
         at(&mut view, 3, protect.into());
         let command = RemoveImage::of_user(id("a"), Some(digest("sig")), removal.clone());
         at(&mut view, 4, ImageCommand::Remove(command).into());
@@ -267,7 +273,7 @@ fn a_repository_of_signatures_loses_them_only_to_a_rule_that_goes_by_pulls() {
             push(&mut view, 1, manifest("a", "image", &[], &["v1"]));
         }
         let expire = RemoveImage {
-            cause: Cause::Rule(Expiry { unpulled_since_ms }),
+            cause: Cause::Rule(Expiry { unpulled_since_ms, in_use_since_ms: None }),
             ..RemoveImage::of_user(id("a"), Some(digest("signature")), Removal::Trash)
         };
         matches!(at(&mut view, 9, ImageCommand::Remove(expire).into()), Response::ImagesDeleted(_))
@@ -275,4 +281,20 @@ fn a_repository_of_signatures_loses_them_only_to_a_rule_that_goes_by_pulls() {
     assert!(!expires(SEPARATE_ATTACHMENTS, false, None) && !expires(NEXT, false, None));
     assert!(expires(NEXT, true, None) && expires(NEXT, false, Some(5)));
     assert!(expires(KEPT_RELEASES, false, None));
+}
+
+#[test]
+fn the_restore_of_a_cluster_counts_as_a_pull() {
+    for (restored_ms, stays) in [(4, false), (6, true)] {
+        let mut view = view();
+        push(&mut view, 1, manifest("a", "m", &[], &["v1"]));
+        let (cluster_id, registry) = ([1; 16], id("a").registry);
+        let record = ClusterRecord { cluster_id, registry, is_incomplete: false, floor: 0, restored_ms };
+        write(&mut view, key::CLUSTER.to_vec(), &record);
+        let cause = Cause::Rule(Expiry { unpulled_since_ms: None, in_use_since_ms: Some(5) });
+        let removal =
+            RemoveImage { cause, ..RemoveImage::of_user(id("a"), Some(digest("m")), Removal::Trash) };
+        at(&mut view, 9, removal.into());
+        assert_eq!(image(&view, &id("a"), &digest("m")).unwrap().is_some(), stays);
+    }
 }

@@ -19,6 +19,7 @@ use crate::format_level::KEEPING;
 use crate::key::{self, RepositoryId};
 use crate::state::page::delete_rows;
 use crate::state::records::{ApplyContext, StateResult, log_time};
+use crate::state::usage::Growth;
 use crate::state::{blob, quota, usage};
 use crate::view::{StagedView, View};
 
@@ -118,44 +119,48 @@ impl<'a, V: View> Trial<'a, V> {
     /// Returns a quota that has no room for the addition yet.
     pub fn exceeded(&self) -> StateResult<Option<Quota>, V> {
         let (view, id) = (&self.view, self.repository);
-        let (images, bytes) = match self.addition {
+        let mut growth = Growth::from(self.reserved.1);
+        let images = match self.addition {
             Addition::Manifest { digest, layers, .. } => {
-                let mut bytes = 0_u64;
                 // Such as the layers of an image that was just evicted.
                 for layer in layers {
                     let unused = blob::linked_blob(view, id, layer)?.filter(|(link, _)| link.references == 0);
-                    bytes = bytes.saturating_add(unused.map_or(0, |(_, record)| record.size));
+                    growth.layers.extend(unused.map(|(_, record)| (*layer, record.size)));
                 }
-                (u64::from(!is_active(view, id, digest)?), bytes)
+                u64::from(!is_active(view, id, digest)?)
             }
-            Addition::Layer { digest, size } => (0, self.added_bytes(digest, *size)?),
+            Addition::Layer { digest, size } => {
+                self.add_layer(&mut growth, digest, *size)?;
+                0
+            }
             Addition::Rest { manifests, layers, .. } => {
-                let (mut images, mut bytes) = (0, 0_u64);
+                layers.iter().try_for_each(|(layer, size)| self.add_layer(&mut growth, layer, *size))?;
+                let mut images = 0;
                 for manifest in manifests {
                     images += u64::from(!is_active(view, id, manifest)?);
                 }
-                for (layer, size) in layers {
-                    bytes = bytes.saturating_add(self.added_bytes(layer, *size)?);
-                }
-                (images, bytes)
+                images
             }
-            Addition::Attachment { size, .. } => (1, *size),
-            Addition::Nothing => (0, 0),
-        };
-        let (images, bytes) = (images + self.reserved.0, bytes.saturating_add(self.reserved.1));
+            Addition::Attachment { size, .. } => {
+                growth.bytes = growth.bytes.saturating_add(*size);
+                1
+            }
+            Addition::Nothing => 0,
+        } + self.reserved.0;
         let counts = |added: u64| added > 0 || *self.addition == Addition::Nothing;
         if counts(images)
             && active_images(view, id)? + images > quota::repository_limit(view, id, Quota::Images)?
         {
             return Ok(Some(Quota::Images));
         }
-        if counts(bytes) { usage::quota_exceeded_with(view, id, bytes) } else { Ok(None) }
+        usage::quota_where(view, id, &growth, counts)
     }
 
-    fn added_bytes(&self, layer: &Digest, size: u64) -> StateResult<u64, V> {
-        let is_counted =
-            blob::link(&self.view, self.repository, layer)?.is_some_and(|link| link.references > 0);
-        Ok(if is_counted { 0 } else { size })
+    fn add_layer(&self, growth: &mut Growth, layer: &Digest, size: u64) -> StateResult<(), V> {
+        if blob::link(&self.view, self.repository, layer)?.is_none_or(|link| link.references == 0) {
+            growth.layers.insert(*layer, size);
+        }
+        Ok(())
     }
 
     /// Whether the images of `other` count towards `quota`, which [`Self::exceeded`] has returned.

@@ -221,6 +221,19 @@ impl Sender {
                 (context.entry_level < format_level::IMAGE_ROLES && !created).then_some(false)
             }
         };
+        if let Some(trashed) = trashed.filter(|_| created && context.entry_level >= format_level::NEXT)
+            && let Some(stored) = image(view, id, digest)?
+        {
+            let (activated_ms, last_pull_ms) = (Some(context.now_ms), trashed.last_pull_ms);
+            put_state(
+                view,
+                context,
+                id,
+                digest,
+                &stored.manifest,
+                ImageState { activated_ms, last_pull_ms, ..stored.state },
+            );
+        }
         let had_other_source = trashed.is_some_and(|trashed| trashed.has_other_source);
         if (is_from_upstream.is_some() || had_other_source)
             && let Some(stored) = image(view, id, digest)?

@@ -35,7 +35,9 @@ pub(in crate::state) fn change<V: ViewMut>(
 ) -> StateResult<(), V> {
     let now = Some(context.now_ms);
     let state = match target {
-        StorageClass::Active => ImageState { class: target, activated_ms: now, ..image.state },
+        StorageClass::Active => {
+            ImageState { class: target, activated_ms: now, copied_push_ms: None, ..image.state }
+        }
         StorageClass::Archived => ImageState { class: target, archived_ms: now, ..image.state },
     };
     count::change_and_count(view, id, digest, &image.manifest, |view| {

@@ -1,4 +1,4 @@
-//! Trash: expired images that can be restored for some time.
+//! Trash: deleted images that can be restored for some time.
 //!
 //! An image in the trash cannot be pulled, but its manifest, tags and blobs are kept. Restoring it means to push it
 //! again, by the rules for any push. When its time is over, garbage collection deletes it
@@ -25,6 +25,12 @@ use crate::view::{View, ViewMut};
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
 
+/// Returns until when the trash keeps what is deleted now. `None`: the registry has no trash.
+pub fn trash_end_ms<V: View>(view: &V, id: &RepositoryId, now_ms: u64) -> StateResult<Option<u64>, V> {
+    let hours = quota::limit(view, &id.registry, Quota::TrashHours)?;
+    Ok((hours > 0).then(|| now_ms.saturating_add(hours.saturating_mul(HOUR_MS))))
+}
+
 /// Returns the record and the content with which an image is put into the trash after its deletion. `None`: the
 /// registry has no trash.
 pub(in crate::state) fn trash_record<V: View>(
@@ -36,11 +42,11 @@ pub(in crate::state) fn trash_record<V: View>(
     tags: Vec<Tag>,
 ) -> StateResult<Option<(TrashRecord, Vec<u8>)>, V> {
     let Image { manifest, state } = image;
-    let hours = quota::limit(view, &id.registry, Quota::TrashHours)?;
-    let Some(content) = manifest::manifest_content(view, id, digest)?.filter(|_| hours > 0) else {
+    let Some((until_ms, content)) =
+        trash_end_ms(view, id, context.now_ms)?.zip(manifest::manifest_content(view, id, digest)?)
+    else {
         return Ok(None);
     };
-    let until_ms = context.now_ms.saturating_add(hours.saturating_mul(HOUR_MS));
     let mut blobs: BTreeSet<Digest> = manifest.blobs.iter().copied().collect();
     // An index can contain layers, too.
     for child in &manifest.children {
@@ -57,6 +63,12 @@ pub(in crate::state) fn trash_record<V: View>(
     };
     record.was_part = state.was_part && context.entry_level >= format_level::IMAGE_ROLES;
     record.first_pushed_ms = (context.entry_level >= format_level::KEEPING).then(|| manifest.age_ms());
+    if context.entry_level >= format_level::NEXT {
+        record.holds_blobs = true;
+        (record.first_pushed_ms, record.pushed_ms) =
+            (Some(image.pushes().first_push_ms), Some(manifest.pushed_ms));
+        (record.origin, record.last_pull_ms) = (manifest.origin.clone(), state.last_pull_ms);
+    }
     keep_sources(view, context, id, digest, image, &mut record)?;
     Ok(Some((record, content)))
 }
@@ -77,7 +89,7 @@ pub(in crate::state) fn put<V: ViewMut>(
 ) -> StateResult<(), V> {
     remove(view, id, digest)?;
     for blob in &record.blobs {
-        link::reference(view, id, blob)?;
+        if record.holds_blobs { link::hold(view, blob)? } else { link::reference(view, id, blob)? }
     }
     for subject in &record.removed_with {
         view.put(key::trashed_attachment(id, subject, digest), Vec::new());
@@ -95,7 +107,7 @@ pub(in crate::state) fn remove<V: ViewMut>(
 ) -> StateResult<bool, V> {
     let Some(record) = trashed(view, id, digest)? else { return Ok(false) };
     for blob in &record.blobs {
-        link::unreference(view, id, blob)?;
+        if record.holds_blobs { link::release(view, blob)? } else { link::unreference(view, id, blob)? }
     }
     for subject in &record.removed_with {
         view.delete(key::trashed_attachment(id, subject, digest));

@@ -3,6 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::key;
+use crate::state::blob;
+use crate::state::page::has_match;
 use proto::digest::Digest;
 use proto::image_manifests::subject_of_tag;
 use proto::image_manifests::{ManifestLinks, TooManyManifests, is_own_tag, manifests_of_image};
@@ -23,6 +26,15 @@ pub fn trashed_manifest<V: View>(
     digest: &Digest,
 ) -> StateResult<Option<(TrashRecord, Vec<u8>)>, V> {
     Ok(trashed(view, id, digest)?.zip(trashed_content(view, id, digest)?))
+}
+
+/// Whether a manifest in the trash has the blob.
+pub fn is_blob_in_trash<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<bool, V> {
+    // The repository's own link is the first.
+    Ok(blob::blob(view, digest)?.is_some_and(|record| record.links > 1)
+        && has_match(view, &key::trash(id), |row| {
+            Ok(row.record::<TrashRecord, _>()?.blobs.contains(digest))
+        })?)
 }
 
 /// Whether the manifest is in the trash, and went there with or after its index or its subject. Reads no other trash.

@@ -74,12 +74,14 @@ fn foreign_layers_that_are_here_stay_with_their_image_and_layers_with_the_index_
     }
     at(&mut view, 9 * DAY_MS, remove("m", Removal::Delete));
     by_rule(&mut view, "cache", &[], Removal::Trash);
-    assert_eq!(unlink(&mut view, "yy"), Response::Unchanged, "the trash needs the layer");
-    let (repository, cache) = (id("a"), digest("cache"));
-    let drop = ImageCommand::DeleteExpiredTrash { repository, digest: cache };
-    assert_eq!(at(&mut view, 99 * DAY_MS, Command::Image(Box::new(drop))), Response::Dropped);
-    for content in ["x", "yy"] {
+    for (content, image) in [("x", "m"), ("yy", "cache")] {
         assert_eq!(unlink(&mut view, content), Response::Unlinked);
+        assert_eq!(links(&view, content), 1, "the trash needs the layer");
+        let drop = ImageCommand::DeleteExpiredTrash { repository: id("a"), digest: digest(image) };
+        assert_eq!(at(&mut view.clone(), 9 * DAY_MS, drop.clone().into()), Response::Unchanged);
+        let mut later = view.clone();
+        assert_eq!(at(&mut later, 99 * DAY_MS, drop.into()), Response::Dropped);
+        assert_eq!(links(&later, content), 0);
     }
 }
 
@@ -96,6 +98,10 @@ fn a_late_layer_of_an_old_entry_stays_once_its_image_is_pushed_again() {
     assert_eq!(references(&view), Some(1));
     at(&mut view, 1, remove("m", Removal::Delete));
     assert_eq!(references(&view), Some(0));
+}
+
+fn links(view: &MemoryView, content: &str) -> u64 {
+    blob(view, &digest(content)).unwrap().unwrap().links
 }
 
 fn references(view: &MemoryView) -> Option<u32> {
@@ -121,17 +127,17 @@ fn images_that_changed_since_the_plan_are_kept() {
 }
 
 #[test]
-fn an_expired_image_is_kept_for_a_day_with_all_that_it_needs() {
+fn an_expired_image_is_kept_for_a_week_with_all_that_it_needs() {
     let mut view = expired();
     assert!(image(&view, &id("a"), &digest("m")).unwrap().is_none());
-    assert_eq!(references(&view), Some(1));
+    assert_eq!((references(&view), links(&view, "x")), (Some(0), 2));
     let trashed = trash(&view, &id("a"), None, 9).unwrap().items.remove(0);
-    assert_eq!((trashed.0, trashed.1.tags.len(), trashed.1.until_ms), (digest("m"), 2, 1 + DAY_MS));
+    assert_eq!((trashed.0, trashed.1.tags.len(), trashed.1.until_ms), (digest("m"), 2, 1 + 7 * DAY_MS));
     assert_eq!(trashed_content(&view, &id("a"), &digest("m")).unwrap().unwrap(), b"m");
-    assert_eq!(drop_trashed(&mut view, 1 + DAY_MS), Response::Unchanged);
-    assert_eq!(drop_trashed(&mut view, 2 + DAY_MS), Response::Dropped);
-    assert_eq!(drop_trashed(&mut view, 2 + DAY_MS), Response::Unchanged);
-    assert_eq!(references(&view), Some(0));
+    assert_eq!(drop_trashed(&mut view, 1 + 7 * DAY_MS), Response::Unchanged);
+    assert_eq!(drop_trashed(&mut view, 2 + 7 * DAY_MS), Response::Dropped);
+    assert_eq!(drop_trashed(&mut view, 2 + 7 * DAY_MS), Response::Unchanged);
+    assert_eq!(links(&view, "x"), 1);
     assert!(trashed_content(&view, &id("a"), &digest("m")).unwrap().is_none());
 }
 

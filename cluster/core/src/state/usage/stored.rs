@@ -11,9 +11,13 @@ use super::super::blob;
 use super::super::page::{all_rows, first_keys, has_match};
 use super::super::records::{StateResult, inconsistent, log_time, read, write};
 use super::daily::{day, update_usage};
+use super::shared;
 use crate::command::Response;
+use crate::format_level::NEXT;
 use crate::key::{self, RepositoryId};
 use crate::record::{RegistryBytesRecord, RepositoryBytesRecord, SizeCountRecord};
+use crate::state::layout;
+use crate::state::records::ApplyContext;
 use crate::view::{View, ViewMut, key_after};
 
 const BATCH_SIZE: usize = 500;
@@ -21,9 +25,16 @@ const BATCH_SIZE: usize = 500;
 const MAX_MANIFESTS: u32 = 10_000;
 
 /// Counts the sizes of the repositories that the next `limit` manifests belong to, unless they are counted already.
-pub(in super::super) fn count_all<V: ViewMut>(view: &mut V, limit: u32) -> StateResult<Response, V> {
+pub(in super::super) fn count_all<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    limit: u32,
+) -> StateResult<Response, V> {
+    let are_shared_counted = context.entry_level < NEXT || shared::count_shared(view)?;
     let from = match read(view, key::SIZE_COUNT)? {
-        Some(SizeCountRecord { next: None }) => return Ok(Response::Recounted { is_done: true }),
+        Some(SizeCountRecord { next: None }) => {
+            return Ok(Response::Recounted { is_done: are_shared_counted });
+        }
         Some(SizeCountRecord { next: Some(next) }) => next,
         None => key::MANIFESTS.to_vec(),
     };
@@ -38,14 +49,16 @@ pub(in super::super) fn count_all<V: ViewMut>(view: &mut V, limit: u32) -> State
             break;
         }
     }
-    let is_done = next.is_none();
+    let is_done = next.is_none() && are_shared_counted;
     write(view, key::SIZE_COUNT.to_vec(), &SizeCountRecord { next });
     Ok(Response::Recounted { is_done })
 }
 
 /// Returns whether [`count_all`] has counted all repositories.
 pub fn are_all_counted<V: View>(view: &V) -> StateResult<bool, V> {
-    Ok(read(view, key::SIZE_COUNT)? == Some(SizeCountRecord { next: None }))
+    let done = Some(SizeCountRecord { next: None });
+    Ok(read(view, key::SIZE_COUNT)? == done
+        && (layout::level(view)? < NEXT || shared::progress(view)? == done))
 }
 
 /// Counts the next links of a repository whose size is missing, incomplete or outdated. Returns whether all its links
@@ -141,11 +154,12 @@ pub fn repository_bytes<V: View>(view: &V, id: &RepositoryId) -> StateResult<u64
     Ok(size_record(view, id)?.map_or(0, |record| record.bytes))
 }
 
-/// Returns the size of the repositories with a prefix such as `team/*`. Reads one row for each.
+/// Returns the size of the repositories with a prefix such as `team/*`, with each layer once. Reads one row for each.
 pub fn prefix_bytes<V: View>(view: &V, registry: &RegistryId, pattern: &str) -> StateResult<u64, V> {
     let prefix = [&key::bytes_of_repositories(registry), pattern.trim_end_matches('*').as_bytes()].concat();
     let sizes = all_rows(view, &prefix, |row| Ok(row.record::<RepositoryBytesRecord, _>()?.bytes))?;
-    Ok(sizes.into_iter().fold(0, u64::saturating_add))
+    let shared = shared::shared_bytes(view, registry, pattern.trim_end_matches('*'))?;
+    Ok(sizes.into_iter().fold(0, u64::saturating_add).saturating_sub(shared))
 }
 
 /// Returns the size of all images of the registry.

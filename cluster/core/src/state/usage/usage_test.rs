@@ -140,7 +140,12 @@ fn quotas_of_bytes_hold_for_what_is_new() {
     // The limit is below the current size. Existing images stay, and pushes that need no more bytes are accepted.
     set_quota(&mut view, "bytes", 2);
     assert!(is_stored(push(&mut view, 1, image("a", "3", &["yy", "zzz"]))));
-    assert_eq!(push(&mut view, 1, image("a/b", "1", &["x"])), refused(Quota::Bytes));
+    assert!(is_stored(push(&mut view, 1, image("a/b", "1", &["x"]))), "a shared layer counts once");
+    for gone in [image("a", "2", &["x", "zzz"]), image("a", "3", &["yy", "zzz"])] {
+        at(&mut view, 1, RemoveImage::of_user(id("a"), Some(gone.digest), Removal::Delete).into());
+    }
+    set_quota(&mut view, "bytes-per-repository", 9);
+    assert_eq!(push(&mut view, 1, image("a/b", "2", &["zzz"])), refused(Quota::Bytes));
 }
 
 #[test]

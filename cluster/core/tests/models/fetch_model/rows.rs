@@ -356,6 +356,7 @@ fn nothing_is_evicted_unless_that_makes_room() {
     let command = world.layer_command(&world.state, layer(3)).unwrap();
     world.apply(
         ImageCommand::Protect {
+            tag: None,
             repository: world.id.clone(),
             digest: Some(protected),
             until_ms: Some(u64::MAX),

@@ -6,6 +6,8 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use proto::admin::image::{Protection, ProtectionRequest};
+use proto::admin::repositories::{OwnSettings, RepositoryLike, SettingsSource, SettingsTaken};
 use proto::backup::{SavedManifest, blob_path};
 use proto::bundle::{BundledImage, SizedDigest};
 use proto::digest::Digest;
@@ -20,9 +22,11 @@ use crate::bundle_file::{ContentCheck, VerifyingReader};
 use crate::client::ClientError;
 use crate::commands::bundle::tag_outcome::{TagOutcome, move_tag};
 use crate::error::unless_withheld;
-use crate::output::{columns, pairs, print, render};
+use crate::output::{columns, pairs, print, render, warn};
 use crate::progress::StatusLine;
 use crate::registry::{MAX_ATTEMPTS, Registry, StoredManifest, UploadStart, sleep_before_retry};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Arguments of `shoal backup restore-repository`.
 #[derive(Debug, clap::Args)]
@@ -43,16 +47,15 @@ pub struct RestoreRepository {
     options: CommonArgs,
 }
 
-impl RestoreRepository {
-    /// Whether the running cluster has the repository.
-    ///
-    /// # Errors
-    /// The cluster does not tell.
-    pub fn has_repository(&self) -> io::Result<bool> {
-        let tags =
-            Registry::open(&self.options.connection).and_then(|registry| registry.tags(&self.repository));
-        tags.map(|tags| tags.is_some()).map_err(|error| io::Error::other(error.to_string()))
-    }
+/// A repository in a backup.
+pub struct SavedContents {
+    pub settings: OwnSettings,
+    /// Protection of the repository itself.
+    pub protected_until_ms: Option<u64>,
+    /// An index must come after the manifests that it lists.
+    pub images: Vec<SavedManifest>,
+    /// Protections that have ended by this time are not restored.
+    pub now_ms: u64,
 }
 
 #[derive(Default, Serialize)]
@@ -71,16 +74,37 @@ struct RestoredTag {
     outcome: TagOutcome,
 }
 
-/// Pushes manifests with their tags, and their blobs from `dir`. In `images`, an index must come after the manifests
-/// that it lists.
+/// Creates the repository with its settings. Then pushes the manifests with their tags, and their blobs from `dir`.
 pub(crate) fn run(
     args: &RestoreRepository,
     dir: &Path,
-    images: &[SavedManifest],
+    saved: &SavedContents,
 ) -> Result<String, ClientError> {
-    let registry = Registry::open(&args.options.connection)?;
+    let (registry, client, images) =
+        (Registry::open(&args.options.connection)?, args.options.client()?, &saved.images);
+    if saved.settings != OwnSettings::default() {
+        let (name, source) = (args.repository.to_string(), SettingsSource::Saved(saved.settings.clone()));
+        let like = RepositoryLike { registry: None, name, source, dry_run: false };
+        match client.post("repositories/like", &like)? {
+            SettingsTaken { is_new: false, .. } => {
+                warn(&format!("note: {} exists, and keeps its own settings", like.name))
+            }
+            SettingsTaken { paused_job: Some(job), .. } => {
+                warn(&format!("note: the lifecycle policy is paused until `shoal job resume {job}`"));
+            }
+            _ => {}
+        }
+    }
     let mut restored = Restored { missing: push_blobs(&registry, args, dir, images)?, ..Restored::default() };
     let mut left_out = BTreeSet::new();
+    let protect = |name: String, until_ms: Option<u64>| -> Result<(), ClientError> {
+        let Some(until_ms) = until_ms.filter(|until_ms| *until_ms > saved.now_ms) else { return Ok(()) };
+        // A protection without an end has more days than fit.
+        let days = u32::try_from((until_ms - saved.now_ms).div_ceil(DAY_MS)).ok();
+        let request =
+            ProtectionRequest { registry: None, target: format!("{}{name}", args.repository), days };
+        client.post::<Protection>("protection", &request).map(drop)
+    };
     for image in images {
         if image.blobs.iter().any(|digest| restored.missing.contains(digest)) || needs_any(image, &left_out) {
             left_out.insert(image.digest);
@@ -88,19 +112,25 @@ pub(crate) fn run(
         }
         let SavedManifest { digest, media_type, content, tags, .. } = image;
         let manifest = StoredManifest { media_type: media_type.clone(), bytes: content.clone() };
-        let stored = registry.put_manifest(&args.repository, digest, &manifest, Some(image.first_pushed_ms));
+        let stored = registry.put_manifest(&args.repository, digest, &manifest, Some(image.pushes));
         if unless_withheld(stored, format!("{}@{digest}", args.repository))?.is_none() {
             left_out.insert(*digest);
             continue;
         }
         restored.images += 1;
+        protect(format!("@{digest}"), image.protected_until_ms)?;
         for tag in tags {
             let (repository, digest) = (args.repository.clone(), *digest);
             let tagged = BundledImage { repository, tag: Some(tag.clone()), digest, replaces: Vec::new() };
-            let outcome = move_tag(&registry, &tagged, tag, &manifest, args.force, None)?;
+            let outcome =
+                move_tag(&registry, &tagged, tag, &manifest, args.force, (None, Some(image.pushes)))?;
+            if outcome.is_done() && image.protected_tags.contains(tag) {
+                protect(format!(":{tag}"), image.protected_until_ms)?;
+            }
             restored.tags.push(RestoredTag { tag: tag.clone(), digest, outcome });
         }
     }
+    protect(String::new(), saved.protected_until_ms.filter(|_| restored.images > 0))?;
     finish(args, &restored)
 }
 

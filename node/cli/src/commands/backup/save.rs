@@ -50,6 +50,13 @@ pub(super) fn run(args: &SaveArgs) -> Result<String, ClientError> {
             schedule.display()
         )));
     }
+    // This comes before the key is made, which nobody keeps from a command that has failed.
+    if let Some(directory) = file.parent().filter(|parent| *parent != Path::new("") && !parent.is_dir()) {
+        return Err(ClientError::refused(format!(
+            "there is no directory {}: create it first",
+            directory.display()
+        )));
+    }
     let client = options.client()?;
     let RecoveryKeyResponse { mut recovery_key, notes } = prepare_key(&client, args.new_recovery_key)?;
     notes.iter().for_each(|note| warn(&printable(note)));

@@ -111,7 +111,8 @@ fn describe_change(response: &BackupScheduleResponse) -> String {
 pub(crate) fn describe_key(key: &str) -> String {
     format!(
         "\nThis recovery key is shown only once. Keep it outside the cluster, and apart from the backups. Without it, \
-         those in a bucket or another registry cannot be restored, and others lack their stored secrets.\n\n{key}\n"
+         those in a bucket or another registry cannot be restored, and others lack their stored secrets. \
+         Earlier backups and other targets still need the keys that were printed for them.\n\n{key}\n"
     )
 }
 

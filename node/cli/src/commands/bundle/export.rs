@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::collect::{ImageCollector, ImageReference};
 use super::deltas::{DeltaFiles, Manifests, add_manifests};
 use super::order::oldest_first;
-use super::order::{AGE_ANNOTATION, Ages};
+use super::order::{Ages, DATE_ANNOTATIONS};
 use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
@@ -237,8 +237,11 @@ fn index(collected: &ImageCollector<'_>, host: &str, ages: &Ages) -> Vec<u8> {
                 "org.opencontainers.image.ref.name": name, "io.containerd.image.name": format!("{host}/{name}"),
             });
         }
-        if let Some(time_ms) = ages.get(&image.digest).filter(|_| !image.is_attached()) {
-            entry["annotations"][AGE_ANNOTATION] = json!(time_ms.to_string());
+        if let Some(dates) = ages.get(&image.digest).filter(|_| !image.is_attached()) {
+            for (name, time_ms) in DATE_ANNOTATIONS.into_iter().zip([dates.first_push_ms, dates.last_push_ms])
+            {
+                entry["annotations"][name] = json!(time_ms.to_string());
+            }
         }
         entry
     };

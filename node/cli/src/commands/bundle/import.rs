@@ -106,7 +106,14 @@ fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
             0,
             bundle.statement.created_ms,
         );
-        let outcome = move_tag(&registry, image, tag, &manifest, import.force, Some(&route))?;
+        let outcome = move_tag(
+            &registry,
+            image,
+            tag,
+            &manifest,
+            import.force,
+            (Some(&route), bundle_import.ages.get(&image.digest).copied()),
+        )?;
         let imported = ImportedTag { image: name(image), digest: image.digest, outcome };
         bundle_import.imported.tags.push(imported);
     }
@@ -312,7 +319,7 @@ impl BundleImport<'_> {
         let (repository, digest) = (to.clone(), Digest::of(Algorithm::Sha256, index));
         let image = BundledImage { repository, tag: Some(tag.clone()), digest, replaces: Vec::new() };
         let index = StoredManifest { media_type: OCI_INDEX.to_owned(), bytes: index.to_vec() };
-        let outcome = move_tag(self.registry, &image, tag, &index, false, None)?;
+        let outcome = move_tag(self.registry, &image, tag, &index, false, (None, None))?;
         if !outcome.is_done() {
             self.imported.tags.push(ImportedTag { image: name(&image), digest, outcome });
         }

@@ -1,9 +1,10 @@
-//! Sorts the images of a bundle by the times of their pushes. An import stores them in this order, and the target's
-//! retention goes by it.
+//! Sorts the images of a bundle by the times of their pushes. An import stores them in this order, because other
+//! registries know only the arrival. Another Shoal gets the dates too.
 
 use std::collections::HashMap;
 
 use proto::admin::images::{ImageList, ImageListQuery, sort_by_latest_push};
+use proto::copied::{AT_ARRIVAL_MS, Copied};
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName};
 use serde_json::Value;
@@ -14,11 +15,10 @@ use crate::registry::Registry;
 
 const PAGE_SIZE: usize = 1000;
 
-/// Annotation in `index.json` with the time of an image's first push, in milliseconds since 1970.
-pub(super) const AGE_ANNOTATION: &str = "io.shoal.first-pushed";
+/// Annotations in `index.json` with the times of an image's first and last push, in milliseconds since 1970.
+pub(super) const DATE_ANNOTATIONS: [&str; 2] = ["io.shoal.first-pushed", "io.shoal.last-pushed"];
 
-/// Times of the first pushes of images.
-pub(super) type Ages = HashMap<Digest, u64>;
+pub(super) type Ages = HashMap<Digest, Copied>;
 
 /// Returns `references` with the oldest image first, and those of attachments last. Adds the repository's images to
 /// `ages`. If the registry does not tell the times, says so and keeps the order.
@@ -44,10 +44,10 @@ pub(super) fn oldest_first(
 pub(super) fn ages_in_index(index: &[u8]) -> Ages {
     let index: Value = serde_json::from_slice(index).unwrap_or_default();
     let age = |entry: &Value| {
-        Some((
-            entry["digest"].as_str()?.parse().ok()?,
-            entry["annotations"][AGE_ANNOTATION].as_str()?.parse().ok()?,
-        ))
+        let [first_ms, last_ms] =
+            DATE_ANNOTATIONS.map(|name| entry["annotations"][name].as_str()?.parse().ok());
+        let dates = Copied { first_push_ms: first_ms?, last_push_ms: last_ms.unwrap_or(AT_ARRIVAL_MS) };
+        Some((entry["digest"].as_str()?.parse().ok()?, dates))
     };
     index["manifests"].as_array().into_iter().flatten().filter_map(age).collect()
 }
@@ -74,9 +74,9 @@ fn places(
     }
     sort_by_latest_push(&mut all);
     for (newer, image) in all.into_iter().enumerate() {
-        let first_ms = image.first_pushed_ms.unwrap_or(image.pushed_ms);
+        let dates = image.pushes();
         if let Ok(digest) = image.digest.parse() {
-            ages.entry(digest).and_modify(|known_ms| *known_ms = first_ms.min(*known_ms)).or_insert(first_ms);
+            ages.entry(digest).and_modify(|known| *known = known.merge(dates)).or_insert(dates);
         }
         places.extend(image.tags.into_iter().chain([image.digest]).map(|name| (name, newer)));
     }

@@ -77,7 +77,7 @@ pub(crate) fn move_tag(
     tag: &Tag,
     manifest: &StoredManifest,
     force: bool,
-    route: Option<&Route>,
+    (route, copied): (Option<&Route>, Option<proto::copied::Copied>),
 ) -> Result<TagOutcome, ClientError> {
     let route = route.filter(|_| !force && registry.knows_routes);
     let mut current = find_digest(registry, &image.repository, &Reference::Tag(tag.clone()))?;
@@ -105,7 +105,7 @@ pub(crate) fn move_tag(
         let manifest = joined.as_ref().unwrap_or(manifest);
         let put = |manifest: &StoredManifest| {
             let digest = Digest::of(image.digest.algorithm(), &manifest.bytes);
-            registry.put_tag(&image.repository, (tag, &digest), manifest, expected, route)
+            registry.put_tag(&image.repository, (tag, &digest), manifest, expected, (route, copied))
         };
         let mut result = put(manifest)?;
         // Some registries refuse a list with a deleted entry.

@@ -72,6 +72,7 @@ fn loses_last_tag(plan: &ImageDeletion, earlier: &[ImageDeletion]) -> bool {
 fn planned_text(image: &str, deletion: &ImageDeletion) -> String {
     let ImageDeletion { remaining_tags, removed_tags, freed, .. } = deletion;
     match &remaining_tags[..] {
+        _ if deletion.was_reserved => format!("{image}: frees this reserved name for another image"),
         [] if deletion.is_of_tag() => format!("{image}: removes only this tag, the image stays in its index"),
         [] => {
             let is_other = |tag: &&String| !image.ends_with(&format!(":{tag}"));
@@ -90,6 +91,9 @@ fn done_text(image: &str, deletion: &ImageDeletion, registry: &str) -> String {
     let ImageDeletion { repository, digest, remaining_tags, restorable_until_ms, freed, .. } = deletion;
     if !remaining_tags.is_empty() {
         return format!("{image} was removed. The image keeps the tags {}\n", remaining_tags.join(", "));
+    }
+    if deletion.was_reserved {
+        return format!("{image} is free for another image\n");
     }
     if deletion.is_of_tag() {
         return format!("{image} was removed. The image stays in its index\n");
@@ -119,6 +123,7 @@ mod tests {
     #[test]
     fn names_the_other_tags_that_the_deletion_removes() {
         let deletion = ImageDeletion {
+            was_reserved: false,
             repository: "team/app".to_owned(),
             digest: "sha256:ab".to_owned(),
             removed_tags: vec!["v1".to_owned(), "v2".to_owned()],

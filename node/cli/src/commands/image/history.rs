@@ -60,6 +60,8 @@ fn describe(change: &ImageChange) -> String {
     let (digest, previous) = (digest.as_deref(), previous.as_deref());
     let tag = tag.as_deref().unwrap_or_default();
     let what = match (kind.as_str(), previous) {
+        ("tag.moved", _) if change.event.from_trash => format!("tag {tag} restored"),
+        ("image.pushed", _) if change.event.from_trash => "image restored".to_owned(),
         ("tag.moved", Some(_)) => format!("tag {tag} moved"),
         ("tag.moved", None) => format!("tag {tag} created"),
         ("tag.deleted", _) => format!("tag {tag} deleted"),

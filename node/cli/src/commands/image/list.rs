@@ -2,8 +2,9 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use proto::admin::images::{
-    ImageDetails, ImageInfo, ImageListQuery, ImageOrder, ImageQuery, LayerInfo, PlatformImage, UNKNOWN_AGE_MS,
+    ImageDetails, ImageInfo, ImageListQuery, ImageOrder, ImageQuery, LayerInfo, PlatformImage,
 };
+use proto::copied::UNKNOWN_AGE_MS;
 use proto::finding::Severity;
 use proto::role::Role;
 

@@ -1,14 +1,13 @@
 //! `shoal image move REPOSITORY TARGET`: moves all images of a repository, and so renames it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::confirm::Confirmation;
 use proto::admin::image::{ImageCopied, ImageCopyRequest};
 use proto::admin::images::{ImageInfo, ImageListQuery, sort_by_latest_push};
-use proto::admin::lifecycle_policy::{LifecyclePatterns, LifecyclePolicyInfo};
-use proto::admin::rules::{AppliedRules, DENYING_POLICY};
+use proto::admin::repositories::{RepositoryLike, SettingsSource, SettingsTaken};
 use proto::role::Role;
-use proto::settings::{matches_wildcards, specificity};
-use serde_json::json;
 use ureq::http::StatusCode;
 
 use super::send_copy;
@@ -16,10 +15,13 @@ use crate::client::Client;
 use crate::commands::registry_args::{images, registry_option};
 use crate::error::ClientError;
 use crate::output::warn;
-use crate::query::with_query;
 
 /// Moves the images one by one, the oldest first. Stops at the first that stays; the same command then continues.
-pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Vec<ImageCopied>, ClientError> {
+pub(super) fn move_all(
+    client: &Client,
+    request: &ImageCopyRequest,
+    confirmation: Confirmation,
+) -> Result<Vec<ImageCopied>, ClientError> {
     let ImageCopyRequest { from, to, .. } = request;
     if to.contains([':', '@']) || (from == to && request.registry == request.to_registry) {
         return Err(ClientError::refused(format!(
@@ -32,9 +34,20 @@ pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Ve
         parts: true,
         ..ImageListQuery::default()
     };
-    refuse_taken_tags(client, request, &query)?;
-    refuse_exposure(client, request)?;
-    refuse_other_retention(client, request)?;
+    let here = images(client, query.clone(), usize::MAX)?;
+    let lasts = |until_ms| {
+        SystemTime::now().duration_since(UNIX_EPOCH).is_ok_and(|now| now < Duration::from_millis(until_ms))
+    };
+    if let Some(ImageInfo { digest, .. }) =
+        here.iter().find(|image| image.protected_until_ms.is_some_and(lasts))
+    {
+        return Err(ClientError::refused(format!(
+            "nothing was moved, because an image is protected: run `shoal image unprotect {from}@{digest}`, and protect it \
+             again in {to}"
+        )));
+    }
+    refuse_taken_tags(client, request, &query, &here)?;
+    create_target(client, request, confirmation)?;
     let (mut moved, mut tried) = (Vec::new(), BTreeSet::new());
     // A platform that two indexes share, or a signature of two images, is free only in a later round.
     loop {
@@ -58,57 +71,29 @@ pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Ve
     }
 }
 
-/// Fails if the policy of the source has a Deny, and that of the target has none.
-fn refuse_exposure(client: &Client, request: &ImageCopyRequest) -> Result<(), ClientError> {
+/// Creates the target with the settings of the source. Asks first if other rules apply to its name.
+fn create_target(
+    client: &Client,
+    request: &ImageCopyRequest,
+    confirmation: Confirmation,
+) -> Result<(), ClientError> {
     let ImageCopyRequest { from, to, registry, to_registry, .. } = request;
-    let denies = |registry: &Option<String>, name: &str| {
-        let path = with_query("repositories/rules", &json!({ "registry": registry, "name": name }));
-        match client.get::<AppliedRules>(&path) {
-            Ok(applied) => Ok(applied.rules.iter().any(|rule| rule.text == DENYING_POLICY)),
-            Err(error) if error.has_status(StatusCode::NOT_FOUND) => Ok(false),
-            Err(error) => Err(error),
-        }
-    };
-    if denies(registry, from)? && !denies(to_registry, to)? {
-        return Err(ClientError::refused(format!(
-            "nothing was moved: the policy of {from} denies some requests, and {to} has no such policy. Create {to}, and \
-             give it one with `aws ecr set-repository-policy`, or delete that of {from}"
-        )));
+    let source = SettingsSource::Repository { registry: registry.clone(), name: from.clone() };
+    let mut like = RepositoryLike { registry: to_registry.clone(), name: to.clone(), source, dry_run: true };
+    let SettingsTaken { lost, gained, is_new, .. } = client.post("repositories/like", &like)?;
+    for (name, rules) in [(from, &lost), (to, &gained)] {
+        rules.iter().for_each(|rule| {
+            warn(&format!("only {name} has this rule of {}: {}: {}", rule.pattern, rule.kind, rule.text))
+        });
     }
-    Ok(())
-}
-
-/// Fails if the target does not exist, and would get another lifecycle policy than the source has. Its first run would come
-/// before anybody has looked at it.
-fn refuse_other_retention(client: &Client, request: &ImageCopyRequest) -> Result<(), ClientError> {
-    let ImageCopyRequest { from, to, registry, to_registry, .. } = request;
-    let policy = |registry: &Option<String>, repository: &str| {
-        let path = with_query("lifecycle/policy", &json!({ "registry": registry, "repository": repository }));
-        client.get::<LifecyclePolicyInfo>(&path).map(|info| info.policy)
-    };
-    if !policy(to_registry, to).is_err_and(|error| error.has_status(StatusCode::NOT_FOUND)) {
-        return Ok(());
+    if !lost.is_empty() || !gained.is_empty() {
+        confirmation.ask(&format!("Other rules apply to {to} than to {from}. Move the images?"))?;
     }
-    let stored = client
-        .get::<LifecyclePatterns>(&with_query("lifecycle/patterns", &json!({ "registry": to_registry })));
-    let (patterns, present) = match (stored, policy(registry, from)) {
-        (Ok(stored), Ok(present)) => (stored.patterns, present),
-        (Err(error), _) | (_, Err(error)) => {
-            warn(&format!("{to} may get another lifecycle policy than {from}: {error}"));
-            return Ok(());
-        }
-    };
-    let matching = patterns.into_iter().filter(|(pattern, _)| matches_wildcards(pattern, to));
-    match matching.max_by_key(|(pattern, _)| specificity(pattern)) {
-        Some((pattern, next)) if present.as_ref() != Some(&next) => {
-            let registry = registry_option(to_registry.as_deref());
-            Err(ClientError::refused(format!(
-                "nothing was moved: {to} would get the lifecycle policy of {pattern}, which {from} does not have. Run \
-                 `shoal repo create {to}{registry}` first, and change its policy if it must keep more"
-            )))
-        }
-        _ => Ok(()),
+    if !is_new {
+        warn(&format!("note: {to} exists, and keeps its own settings"));
     }
+    like.dry_run = false;
+    client.post::<SettingsTaken>("repositories/like", &like).map(drop)
 }
 
 /// Fails if the target has other images under tags of the source. `query` lists the source.
@@ -116,6 +101,7 @@ fn refuse_taken_tags(
     client: &Client,
     request: &ImageCopyRequest,
     query: &ImageListQuery,
+    here: &[ImageInfo],
 ) -> Result<(), ClientError> {
     let ImageCopyRequest { to, to_registry, .. } = request;
     let of_target = ImageListQuery { registry: to_registry.clone(), repository: to.clone(), ..query.clone() };
@@ -124,8 +110,7 @@ fn refuse_taken_tags(
         there => there?,
     };
     let taken: BTreeMap<&String, &String> = own_tags(&there).collect();
-    let here = images(client, query.clone(), usize::MAX)?;
-    match own_tags(&here).find(|(tag, digest)| taken.get(tag).is_some_and(|other| other != digest)) {
+    match own_tags(here).find(|(tag, digest)| taken.get(tag).is_some_and(|other| other != digest)) {
         Some((tag, _)) => Err(ClientError::refused(format!(
             "{to}:{tag} is another image: delete one of the two tags, or move this one by itself to replace it"
         ))),
@@ -153,14 +138,11 @@ fn next_names(newest_first: &[ImageInfo]) -> impl Iterator<Item = String> {
 }
 
 pub(super) fn text(
-    ImageCopyRequest { from, to, registry, .. }: &ImageCopyRequest,
+    ImageCopyRequest { from, registry, .. }: &ImageCopyRequest,
     moved: &[ImageCopied],
 ) -> String {
     let registry = registry_option(registry.as_deref());
     let lines: String =
         moved.iter().map(|copied| format!("{} is {}\n", copied.image, copied.digest)).collect();
-    format!(
-        "{lines}{from} has no images now. It keeps its settings, policies and trash, which {to} did not get: compare them \
-         before `shoal repo delete {from}{registry}`\n"
-    )
+    format!("{lines}{from} has no images now: `shoal repo delete {from}{registry}` deletes it\n")
 }

@@ -7,7 +7,6 @@ use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest
 use proto::admin::setting::Difference;
 use serde::Serialize;
 
-use super::rules::{Dialect, RuleArgs};
 use crate::client::{Client, ClientError};
 use crate::commands::registry_args::RegistryArgs;
 use crate::confirm::Confirmation;
@@ -23,20 +22,6 @@ pub(super) fn plan(
 ) -> Result<LifecyclePlan, ClientError> {
     let (registry, repository) = (args.registry(), repository.to_owned());
     client.post("lifecycle", &LifecyclePlanRequest { registry, repository, policy, apply })
-}
-
-/// Plans the rules in the best dialect that the repository accepts.
-pub(super) fn plan_rules(
-    client: &Client,
-    args: &RegistryArgs,
-    repository: &str,
-    rules: &RuleArgs,
-) -> Result<LifecyclePlan, ClientError> {
-    let basic = rules.policy()?;
-    let first = plan(client, args, repository, basic.clone(), None)?;
-    let dialect = if first.accepts_usage_options { Dialect::Usage } else { Dialect::Basic };
-    let policy = rules.in_dialect(basic.as_deref(), dialect);
-    if policy == basic { Ok(first) } else { plan(client, args, repository, policy, None) }
 }
 
 /// Effect of a lifecycle policy on one repository now.

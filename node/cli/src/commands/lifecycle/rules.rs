@@ -1,20 +1,17 @@
 //! The flags that give the rules of a lifecycle policy.
 
 use std::path::PathBuf;
-use std::sync::Once;
 
-pub(super) use proto::lifecycle::simple_rules::Dialect;
 use proto::lifecycle::simple_rules::{SimpleRules, parse_days};
 
 use crate::client::ClientError;
-use crate::output::warn;
 use crate::text_file::read_json;
 
 /// Rules for old images, given by flags or by a policy document.
 #[derive(Debug, Default, clap::Args)]
 pub struct RuleArgs {
-    /// Keep this many tagged images, the newest by push time, in caches by last use, and delete the others. Used
-    /// alone, do the same with untagged images
+    /// Keep this many of the newest tagged images, and delete the others. As the only rule that `set` gets, do the same
+    /// with untagged images
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
     /// Delete images that have had no tag for this time, such as 7d
@@ -38,22 +35,7 @@ pub struct RuleArgs {
 }
 
 impl RuleArgs {
-    /// Returns the policy in `dialect`, given its `basic` form. A file is not read again: it may be standard input.
-    pub(super) fn in_dialect(&self, basic: Option<&str>, dialect: Dialect) -> Option<String> {
-        self.document(dialect).or(basic.map(str::to_owned))
-    }
-
-    /// Warns, once, if these flags delete more in [`Dialect::Basic`] than their help says.
-    pub(super) fn warn_of_basic_dialect(&self) {
-        if self.document(Dialect::Basic) != self.document(Dialect::Usage) {
-            static WARNING: Once = Once::new();
-            WARNING.call_once(|| warn(
-                "the registry is strict, so the rules have ECR's meaning: \
-                 --keep-last and --untagged-after count from the first push, and --tags deletes images with all their tags"));
-        }
-    }
-
-    /// Returns the text of the policy in [`Dialect::Basic`], or `None` if no flag was given.
+    /// Returns the text of the policy, or `None` if no flag was given.
     pub(super) fn policy(&self) -> Result<Option<String>, ClientError> {
         if let Some(path) = &self.policy {
             return read_json(path).map(Some);
@@ -63,7 +45,7 @@ impl RuleArgs {
                 "--tags needs --keep-last or --expire-unpulled-after: these set when the images are deleted";
             return Err(ClientError::refused(message));
         }
-        Ok(self.document(Dialect::Basic))
+        Ok(self.simple().document())
     }
 
     /// Like [`Self::policy`], but only for a policy from a file.
@@ -74,9 +56,5 @@ impl RuleArgs {
     pub(super) fn simple(&self) -> SimpleRules {
         let Self { keep_last, untagged_after, expire_unpulled_after, .. } = *self;
         SimpleRules { keep_last, untagged_after, expire_unpulled_after, tags: self.tags.clone() }
-    }
-
-    fn document(&self, dialect: Dialect) -> Option<String> {
-        self.simple().document(dialect)
     }
 }

@@ -28,6 +28,7 @@ fn details(text: &str) -> ImageDetails {
         registry: String::new(),
         repository: "team/app".to_owned(),
         image: ImageInfo {
+            last_pushed_ms: None,
             partly_scanned: false,
             digest: digest("a"),
             tags: vec!["latest".to_owned(), "v7".to_owned()],
@@ -250,6 +251,7 @@ fn deletion(remaining_tags: &[&str], restorable_until_ms: Option<u64>) -> ImageD
         removed_tags: vec!["v7".to_owned()],
         remaining_tags: remaining_tags.iter().map(|tag| (*tag).to_owned()).collect(),
         deleted: vec![digest("a"), digest("b")],
+        was_reserved: false,
         restorable_until_ms,
         freed: FreedSpace { bytes: 1 << 20, by_ms: 0 },
     }

@@ -7,7 +7,7 @@ use proto::admin::setting::Changed;
 use proto::lifecycle::words::describe_document;
 use proto::settings::TagMutability;
 
-use super::form::{DELETION, Form, Input, OF_ROW, OFFERED, field, hidden};
+use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
 use super::members::REPOSITORIES;
 use super::table::{Cell, Row, Table, action};
 use super::{Listing, Preview, TopicTexts};
@@ -16,6 +16,25 @@ use crate::text::visible;
 use crate::text::{count, number, short_digest, size};
 
 const NUMBER: Input = Input::Line("number");
+
+const ALLOW_ALL: Field = field("all", "Allow the rules to delete all images")
+    .input(Input::Checkbox)
+    .argument("--allow-delete-all");
+const RULE_FIELDS: &[Field] = &[
+    REPOSITORIES,
+    field("keep", "Number of newest images to keep").input(NUMBER).argument("--keep-last {}"),
+    field("untagged", "Days until untagged images are deleted")
+        .input(NUMBER)
+        .argument("--untagged-after {}d"),
+    field("unpulled", "Days without a pull or push until images are deleted")
+        .input(NUMBER)
+        .argument("--expire-unpulled-after {}d"),
+    field("tags", "Only for tags like")
+        .input(Input::Words)
+        .argument("--tags {}")
+        .hint("Such as pr-*. Empty: all tags."),
+    ALLOW_ALL,
+];
 
 pub(super) static TEXTS: TopicTexts = TopicTexts {
     name: "retention",
@@ -28,27 +47,36 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
             title: "Set rules",
             text: "These rules replace the present ones. With a pattern, later repositories get them too.",
             command: "shoal lifecycle set",
-            fields: &[
-                REPOSITORIES,
-                field("keep", "Number of newest images to keep").input(NUMBER).argument("--keep-last {}"),
-                field("untagged", "Days until untagged images are deleted")
-                    .input(NUMBER)
-                    .argument("--untagged-after {}d"),
-                field("unpulled", "Days without a pull or push until images are deleted")
-                    .input(NUMBER)
-                    .argument("--expire-unpulled-after {}d"),
-                field("tags", "Only for tags like")
-                    .input(Input::Words)
-                    .argument("--tags {}")
-                    .hint("Such as pr-*. Empty: all tags."),
-                field("all", "Allow the rules to delete all images")
-                    .input(Input::Checkbox)
-                    .argument("--allow-delete-all"),
-            ],
+            fields: RULE_FIELDS,
             button: "Save rules",
             done: "The rules are saved. Their first run begins in 10 minutes.",
             has_preview: true,
             ..OFFERED
+        },
+        Form {
+            name: "add",
+            title: "Add a rule",
+            text: "The present rules stay. A rule for some tags comes before those for all.",
+            command: "shoal lifecycle add",
+            fields: RULE_FIELDS,
+            button: "Add rule",
+            done: "The rule is added.",
+            has_preview: true,
+            ..OFFERED
+        },
+        Form {
+            name: "remove",
+            title: "Remove a rule of {repositories}",
+            command: "shoal lifecycle remove",
+            fields: &[
+                hidden("repositories"),
+                field("rule", "Number of the rule").required().input(NUMBER).argument("--rule {}"),
+                ALLOW_ALL,
+            ],
+            button: "Remove rule",
+            done: "The rule is removed.",
+            has_preview: true,
+            ..OF_ROW
         },
         Form {
             title: "Delete the rules of {repositories}?",
@@ -61,7 +89,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
         Form {
             name: "protect",
             title: "Make tags immutable",
-            text: "A push cannot move these tags, also in later repositories. Retention rules can still delete their images.",
+            text: "A push cannot move these tags, also in later repositories. Retention rules keep their images.",
             command: "shoal repo update --immutable-tags",
             fields: &[
                 field("repositories", "Repositories").required().example("team/*").hint("A pattern with *."),
@@ -113,9 +141,9 @@ pub fn listing(
 ) -> Listing {
     let actions = |name: &str, has_rules: bool| {
         let values = [("repositories", name)];
-        [action("Set rules", "set", &values)]
-            .into_iter()
-            .chain(has_rules.then(|| action("Delete rules", "delete", &values)))
+        let changes = [("Add a rule", "add"), ("Remove a rule", "remove"), ("Delete rules", "delete")];
+        let all = [("Set rules", "set")].into_iter().chain(changes.into_iter().filter(|_| has_rules));
+        all.map(|(text, form)| action(text, form, &values)).collect::<Vec<_>>().into_iter()
     };
     let of_pattern = |(pattern, policy): (&String, &String)| Row {
         cells: vec![Cell::code(pattern), rules(Some(policy))],
@@ -162,7 +190,7 @@ pub fn listing(
 
 /// Shows which rules a policy replaces, and what it would do now.
 pub fn preview(planned: &Changed<Retention>, now_ms: u64) -> Preview {
-    let Retention { policy, repositories, accepts_usage_options, .. } = &planned.result;
+    let Retention { policy, repositories, .. } = &planned.result;
     let plans: Vec<_> = repositories.iter().map(|one| (&one.repository, &one.plan)).collect();
     let sum = |value: fn(&LifecyclePlan) -> u64| plans.iter().map(|(_, plan)| value(plan)).sum::<u64>();
     let mut summary = vec![match plans[..] {
@@ -174,13 +202,9 @@ pub fn preview(planned: &Changed<Retention>, now_ms: u64) -> Preview {
             size(sum(|plan| plan.freed_bytes))
         ),
     }];
-    summary.extend(describe_document(policy).lines().map(|line| line.trim().to_owned()));
-    if !accepts_usage_options {
-        summary.push(
-            "This registry is strict: ages count from the first push, and images go with all their tags."
-                .to_owned(),
-        );
-    }
+    summary.extend(
+        describe_document(policy).lines().filter(|line| !line.is_empty()).map(|line| line.trim().to_owned()),
+    );
     let present = repositories.iter().map(|one| (one.repository.as_str(), &one.difference));
     let differences = [("New repositories", &planned.difference)].into_iter().chain(present);
     let changes = differences.flat_map(|(name, difference)| {

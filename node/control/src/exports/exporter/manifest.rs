@@ -17,7 +17,7 @@ pub(super) async fn store_manifest(
     remote: &RegistryClient,
     repository: &RepositoryName,
     manifest: &Outgoing,
-    StoredManifest { record, content }: StoredManifest,
+    StoredManifest { record, content, pushes }: StoredManifest,
     replaced: &[(Tag, Digest)],
 ) -> Result<Option<Tag>, RemoteError> {
     let (media_type, content) = (record.media_type.as_str(), Bytes::from(content));
@@ -33,7 +33,7 @@ pub(super) async fn store_manifest(
     for (name, route) in names {
         remote
             .with_route(route)
-            .put_manifest(repository, &name, media_type, content.clone(), Some(record.age_ms()))
+            .put_manifest(repository, &name, media_type, content.clone(), Some(pushes))
             .await?;
     }
     let mut conflicting = None;

@@ -1,6 +1,7 @@
 //! Applies translated policies to images, and compares what they delete with the documented behaviour of the originals.
 
-use cluster_core::plan::lifecycle::{LifecycleImage, due, evaluate};
+use cluster_core::plan::lifecycle::{Candidate, Decision, Kind, evaluate};
+use proto::copied::Copied;
 use proto::digest::{Algorithm, Digest};
 use proto::lifecycle::LifecyclePolicy;
 use proto::policy::Extensions;
@@ -13,25 +14,21 @@ const NOW_DAYS: u64 = 1000;
 fn deleted(policy: Translated, images: &[(&str, u64)]) -> Vec<String> {
     let policy = LifecyclePolicy::parse(&policy.unwrap().unwrap(), Extensions::Allowed).unwrap();
     let ms = |days: u64| days * DAY_SECONDS * 1000;
-    let image = |(tags, age): &(&str, u64)| LifecycleImage {
+    let image = |(tags, age): &(&str, u64)| Candidate {
         digest: Digest::of(Algorithm::Sha256, format!("{tags}{age}").as_bytes()),
         tags: tags.split('+').filter_map(|tag| tag.parse().ok()).collect(),
-        pushed_ms: ms(NOW_DAYS - age),
-        last_use_ms: ms(NOW_DAYS - age),
-        state: Default::default(),
-        parent_indexes: Default::default(),
-        role: proto::role::Role::Image,
-        lists: Default::default(),
-        subjects: Vec::new(),
-        named_subjects: 0,
+        kind: Kind::ContainerImage,
         artifact_type: None,
-        counting: Default::default(),
+        class: Default::default(),
+        pushes: Some(Copied { first_push_ms: ms(NOW_DAYS - age), last_push_ms: ms(NOW_DAYS - age) }),
+        changed_ms: ms(NOW_DAYS - age),
+        pulled_ms: 0,
     };
-    let images: Vec<LifecycleImage> = images.iter().map(image).collect();
-    let decisions = evaluate(&policy, &images, ms(NOW_DAYS), ms(NOW_DAYS));
-    let names =
-        |image: &LifecycleImage| image.tags.iter().map(|tag| tag.as_str()).collect::<Vec<_>>().join("+");
-    due(&images, &decisions).iter().map(|due| names(due.image)).collect()
+    let decisions = evaluate(&policy, &Vec::from_iter(images.iter().map(image)), ms(NOW_DAYS));
+    let mut due =
+        Vec::from_iter(images.iter().zip(decisions).filter(|(_, one)| matches!(one, Decision::Due { .. })));
+    due.sort_by_key(|((_, age), _)| std::cmp::Reverse(*age));
+    due.into_iter().map(|((tags, _), _)| (*tags).to_owned()).collect()
 }
 
 fn harbor_rule(template: &str, number: u64, tags: &str, repositories: &str) -> Value {

@@ -8,11 +8,13 @@ use axum::response::{IntoResponse, Response};
 use cluster_core::command::Author;
 use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::ImageIdentifier;
+use proto::copied::{AT_ARRIVAL_MS, Copied, FIRST_PUSHED_HEADER, LAST_PUSHED_HEADER};
 use proto::digest::{Algorithm, Digest};
-use proto::image_manifests::{FIRST_PUSHED_HEADER, STORED_ONLY_HEADER, is_own_tag};
+use proto::image_manifests::{STORED_ONLY_HEADER, is_own_tag};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
+use proto::referrer_list::LIST_BASE_HEADER;
 use proto::route::{ROUTE_HEADER, RouteError};
 use runtime::telemetry::metrics::OperationLabels;
 use serde_json::json;
@@ -193,7 +195,8 @@ pub(super) async fn put(
     let _leases =
         completed.map_err(|error| image_error::convert(request, name, error, OciError::no_such_manifest))?;
     let may_be_sparse = put.manifest.kind.is_index() && tags.iter().any(|tag| is_own_tag(tag, &digest));
-    let source = PutSource::Oci { host: host(request.parts)?, first_pushed_ms: first_pushed_ms(request)? };
+    let list_base = own_header(request, LIST_BASE_HEADER, "a digest, or none")?;
+    let source = PutSource::Oci { host: host(request.parts)?, copied: copied(request)?, list_base };
     images::put(upstreams, &repository, put, source)
         .await?
         .map_err(|refusal| refusal_error(name, refusal))?;
@@ -223,12 +226,19 @@ fn author(request: &OciRequest<'_>) -> OciResult<Author> {
     Ok(Author { route, ..request.author() })
 }
 
-fn first_pushed_ms(request: &OciRequest<'_>) -> OciResult<Option<u64>> {
-    let header = request.header(HeaderName::from_static(FIRST_PUSHED_HEADER))?;
-    header.map(str::parse).transpose().map_err(|_| {
-        let message = format!("{FIRST_PUSHED_HEADER} must be a time in milliseconds since 1970");
-        OciError::new(Code::ManifestInvalid, message)
-    })
+fn copied(request: &OciRequest<'_>) -> OciResult<Option<Copied>> {
+    let time = |name| own_header(request, name, "a time in milliseconds since 1970");
+    let last_push_ms = time(LAST_PUSHED_HEADER)?.unwrap_or(AT_ARRIVAL_MS);
+    Ok(time(FIRST_PUSHED_HEADER)?.map(|first_push_ms| Copied { first_push_ms, last_push_ms }))
+}
+
+fn own_header<T: std::str::FromStr>(
+    request: &OciRequest<'_>,
+    name: &'static str,
+    expected: &str,
+) -> OciResult<Option<T>> {
+    let parsed = request.header(HeaderName::from_static(name))?.map(str::parse).transpose();
+    parsed.map_err(|_| OciError::new(Code::ManifestInvalid, format!("{name} must be {expected}")))
 }
 
 /// Returns the tags to move: the one in the path, or the `tag` parameters (OCI distribution-spec, end-7b).
@@ -271,6 +281,9 @@ fn refusal_error(name: &RepositoryName, refusal: ManifestRefusal) -> OciError {
             }
         }
         ManifestRefusal::Recalled(_) => OciError::recalled(refusal.to_string()),
+        ManifestRefusal::TagKept { .. } | ManifestRefusal::OtherList(_) => {
+            OciError::new(Code::TagInvalid, refusal.to_string())
+        }
         ManifestRefusal::OverQuota(_) => OciError::new(Code::Denied, refusal.to_string()),
         ManifestRefusal::SourceUnavailable(_) | ManifestRefusal::NeedsCluster => {
             OciError::unavailable(refusal.to_string())

@@ -23,9 +23,11 @@ use cluster::Metadata;
 use cluster_core::state;
 use macros::boxed;
 use member::authority::edge::{Edge, ReadConsistency, RequestKind};
+use proto::copied::Copied;
 use proto::identity::NodeId;
-use proto::image_manifests::FIRST_PUSHED_HEADER;
+use proto::image_manifests::is_own_tag;
 use proto::name::Reference;
+use proto::referrer_list::{LIST_BASE_HEADER, ListBase};
 use proto::text_file;
 use runtime::tasks::{PeriodicTask, RunsOn, TaskResult};
 use runtime::telemetry::log::error_chain;
@@ -154,9 +156,6 @@ impl OutboxDelivery {
             let reason = format!("the cluster lacks the platform {platform}: push the image again");
             return Ok(DeliveryResult::Refused(reason));
         }
-        if let Some(result) = self.join_list(push, &content).await? {
-            return Ok(result);
-        }
         let name = &push.repository.name;
         let target = match &push.reference {
             Reference::Tag(tag) => format!("/v2/{name}/manifests/{}?tag={tag}", push.digest),
@@ -164,7 +163,11 @@ impl OutboxDelivery {
         };
         let mut request = Request::put(target)
             .header(header::CONTENT_TYPE, &push.media_type)
-            .header(FIRST_PUSHED_HEADER, push.pushed_ms);
+            .header(LIST_BASE_HEADER, push.base.map_or(ListBase::None, ListBase::List).to_string());
+        // A tag that is set only now counts as a push, however long it has waited.
+        for (name, time_ms) in Copied::pushed_again(push.pushed_ms).headers() {
+            request = request.header(name, time_ms);
+        }
         let base = push.base_without(&self.outbox.refused_pushes());
         if let Some((name, value)) = delivery_result::tag_condition(push, base) {
             request = request.header(name, value);
@@ -192,6 +195,8 @@ impl OutboxDelivery {
         let current = state::tag::tag(&reader, &push.repository, tag).map_err(OutboxError::from)?;
         Ok(Some(match current {
             Some(current) if current.digest == push.digest => DeliveryResult::Accepted,
+            // The tag of a joined list names another manifest.
+            Some(_) if !is_own_tag(tag, &push.digest) => DeliveryResult::Accepted,
             _ => DeliveryResult::Refused("the cluster has the image, but its tag was moved since".to_owned()),
         }))
     }

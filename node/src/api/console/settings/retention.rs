@@ -179,11 +179,14 @@ async fn set(
     pattern: String,
     is_previewed: bool,
 ) -> Result<Change> {
+    let removes = (form.form.name == "remove").then(|| parse(form, "rule")).transpose()?;
     let new = NewRetention {
         registry: request.registry_name(),
         repositories: pattern,
-        rules: rules(form)?,
+        rules: if removes.is_some() { SimpleRules::default() } else { rules(form)? },
         policy: None,
+        adds: form.form.name == "add",
+        removes,
         allow_delete_all: form.is_checked("all"),
         allow_present_only: false,
     };

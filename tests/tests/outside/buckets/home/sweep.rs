@@ -47,7 +47,7 @@ fn every_kept_backup_verifies_and_no_orphan_stays() {
         node.kill();
         node.restart();
         pass_day(&node, &["bucket-backup"]);
-        run(&node, &["repo", "delete", REPOSITORY, "--yes"]);
+        run(&node, &["repo", "delete", REPOSITORY, "--permanent", "--yes"]);
         pass_day(&node, &["collection", "bucket-sweep"]);
     }
     node.root().push(&image, "v1");
