@@ -120,7 +120,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is full within a day, at the rate of the last hours"
-          description: "`shoal gc run --now` frees the space of deleted images. Or add a node with a token of `shoal join-token create`."
+          description: "`shoal gc run --empty-trash` frees the space of deleted images, which cannot be restored then. Or add a node with a token of `shoal join-token create`."
 
       - alert: ShoalCopiesMissing
         expr: max(shoal_blobs_with_too_few_copies) > 0
