@@ -193,7 +193,7 @@ pub(super) fn restore_next<V: ViewMut>(
     take_next(view, (id, created_ms), |view, item, has_more| restore(view, context, id, item, has_more))
 }
 
-/// Whatever the repository has under the same digest or name stays as it is.
+/// Existing manifests and tags of the repository stay as they are.
 fn restore<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
@@ -251,7 +251,7 @@ pub fn of_name<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<DeletedR
     all_rows(view, &key::deleted_of_name(id), |row| row.record())
 }
 
-/// What a deleted repository still has.
+/// Remaining contents of a deleted repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeletedContents {
     /// Number of manifests, without those in its trash.

@@ -1,5 +1,5 @@
 //! Deletes repositories in steps of limited size: first their manifests, then their links, and then the repositories
-//! themselves. What they had goes to the [trash for repositories](super::deleted_repository).
+//! themselves. Their contents go to the [trash for repositories](super::deleted_repository).
 //!
 //! One log entry deletes at most the requested number of rows. Its response tells whether rows are left, in which case
 //! the proposer repeats the command. The state does not store that a deletion has begun. After a crash between two

@@ -72,7 +72,7 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
     drop(reader);
     let mut missing_platforms = Vec::new();
     if let Some(digest) = protected {
-        // What cannot be brought back is reported as missing.
+        // Platforms that cannot be restored are reported as missing.
         _ = make_whole(upstreams.store(), &repository, digest, &actor.author()).await?;
         missing_platforms.extend(
             missing_parts(upstreams.store(), &repository, &digest).await?.iter().map(ToString::to_string),

@@ -1,5 +1,5 @@
-//! Lets copies run side by side, while those of one repository take effect in their order. A registry dates images by
-//! their arrival, and its retention goes by these dates.
+//! Lets copies run side by side, while those of one repository take effect in their order. Lists show images by
+//! their arrival, and the retention of other registries goes by it.
 
 use std::collections::HashMap;
 

@@ -171,7 +171,7 @@ fn without_closer(
     Ok((names, closer))
 }
 
-/// What a request does to a policy.
+/// Change of a policy that a request asks for.
 enum PolicyChange {
     Set(String),
     Add(String),

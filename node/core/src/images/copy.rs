@@ -190,7 +190,7 @@ async fn copy_part(
     Ok(result)
 }
 
-/// What happens to a tag that names another manifest in the target.
+/// Handling of a tag that names another manifest in the target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tags {
     Move,

@@ -46,13 +46,13 @@ pub struct Listed {
     pub role: Role,
     pub class: StorageClass,
     pub pushed_ms: u64,
-    /// The indexes that hold it, and then its subjects. Empty for a candidate.
+    /// Indexes that contain the manifest, followed by its subjects. Empty for a candidate.
     pub owners: Vec<Digest>,
-    /// It was not used and lost no tag after this time.
+    /// Time of the last push, pull or loss of a tag.
     pub(super) idle_since_ms: u64,
-    /// Whether it goes with the last of its owners. A manifest with a tag that does not attach it never does.
+    /// Whether the manifest is removed with the last of its owners. False if it has a tag of its own.
     pub(super) follows_owners: bool,
-    /// Whether it has no date yet, because its index may still come.
+    /// Whether the manifest has no date yet, because its index may still come.
     pub(super) may_be_arriving: bool,
 }
 

@@ -15,7 +15,7 @@ use crate::state::image::{KeepReason, keep_reasons, reasons_beside_indexes, tag_
 use crate::state::{StateResult, quota};
 use crate::view::View;
 
-/// What happens to a manifest.
+/// Effect of a plan on one manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Changes {
@@ -26,7 +26,7 @@ pub enum Outcome {
         priority: u32,
         tags: Vec<Tag>,
     },
-    /// A rule would act on it, or on the image to which it belongs.
+    /// A rule would act on the manifest, or on the image to which it belongs.
     Spared {
         priority: u32,
         reason: KeepReason,
@@ -35,9 +35,9 @@ pub enum Outcome {
     Kept {
         priority: u32,
     },
-    /// It is no candidate, and stays for one of its owners or for its tag.
+    /// The manifest is no candidate, and stays for one of its owners or for its tag.
     Belongs,
-    /// It never had a tag and is less than a day old, so its index may still come.
+    /// The manifest never had a tag and is less than a day old, so its index may still come.
     Arriving,
     Undated,
     Unselected,

@@ -28,7 +28,7 @@ pub(super) use shared::{count_shared, update_shared};
 pub use stored::{are_all_counted, prefix_bytes, registry_bytes, repository_bytes};
 pub(super) use stored::{count_all, count_links, update_sizes};
 
-/// What a repository is about to need besides.
+/// Additional storage that a push to a repository would need.
 #[derive(Clone, Debug, Default)]
 pub struct Growth {
     /// Layers that it does not need yet, with their sizes.
